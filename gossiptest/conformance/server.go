@@ -16,7 +16,7 @@ import (
 )
 
 // Proxy returns the address at which a plugin must connect to its server or broker, so that the suite can delay requests,
-// lose responses and let connections die silently. The server's address is a "host:port" for TCP, or the absolute path of a Unix socket, and the result
+// lose or truncate responses, and let connections die silently. The server's address is a "host:port" for TCP, or the absolute path of a Unix socket, and the result
 // has the same form. Proxy calls t.Fatal for any other address, such as a URL.
 //
 // Call Proxy in the harness's New, Open or Changing, with the t that the function receives:
@@ -180,11 +180,12 @@ func (n *serverNet) each(f func(*proxy)) {
 // serverTime is the time that a server gets to act on a request before it learns that the client has left.
 const serverTime = 5 * tick
 
-// A trap holds back one piece of a request, or drops one piece of a response and resets its connection. Each Read of the proxy
-// is a piece.
+// A trap holds back one piece of a request, or drops all or the end of one piece of a response and resets its connection. Each
+// Read of the proxy is a piece.
 type trap struct {
 	left   atomic.Int64  // the trap catches the piece that brings this to zero
 	caught chan struct{} // closed when the trap has caught its piece
+	cuts   bool          // the piece is of a response, and only its last byte is dropped
 
 	// These fields are only for a request.
 	release  <-chan struct{} // closed by the case; nil if the trap is for a response
@@ -199,6 +200,9 @@ func (n *serverNet) holdRequest(nth int, release <-chan struct{}) *trap {
 
 // loseResponse resets a connection instead of delivering the nth piece that the servers send from now on.
 func (n *serverNet) loseResponse(nth int) *trap { return n.set(nth, new(trap)) }
+
+// cutResponse is like loseResponse, but first delivers all of that piece except its last byte.
+func (n *serverNet) cutResponse(nth int) *trap { return n.set(nth, &trap{cuts: true}) }
 
 func (n *serverNet) set(nth int, t *trap) *trap {
 	t.caught = make(chan struct{})
@@ -216,6 +220,10 @@ func (n *serverNet) forward(dst, src net.Conn, data []byte, isRequest bool) {
 	case t == nil:
 	case isRequest == (t.release != nil) && t.left.Add(-1) == 0:
 		close(t.caught)
+		if t.cuts {
+			dst.Write(data[:len(data)-1]) // the connection is about to end anyway
+			time.Sleep(tick)              // on some systems, a reset discards the data that the client has not read yet
+		}
 		if !isRequest {
 			hangUp(dst, true)
 			return

@@ -50,9 +50,12 @@ type StoreHarness struct {
 	// achieve. If Waiting is nil, the "waiting" case is skipped, which is appropriate for a store whose calls never block.
 	Waiting func(t *testing.T, dir string) storage.Store
 
-	// Failing returns a store whose calls all fail, for example because its directory is a file or its server
-	// refuses requests. If possible, put a value under the key "key" before the failure begins, because a store may
-	// handle a missing key without using its disk or server. If Failing is nil, the "failing" case is skipped.
+	// Failing returns a store whose calls all fail, for example because its directory is a file. If it is nil, the
+	// "failing" case is skipped.
+	//
+	// If the store has a server, let that reject the store's credentials. Only that finds a store that takes
+	// "forbidden" for "not found", and Flaky covers a server that is down. If possible, put a value under the key "key"
+	// before the failure begins, because a store may handle a missing key without using its disk or server.
 	Failing func(t *testing.T, dir string) storage.Store
 
 	// Flaky opens the store in dir, and returns a function that makes its disk or server fail or work again. If Flaky

@@ -143,7 +143,7 @@ func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o over
 }
 
 // tryStoreLosesConnection resets the connection instead of delivering each response of a call in turn. Unlike in an outage, the
-// server has then acted, and the client had no warning.
+// server has then acted, and the client had no warning. It also resets the connection in the middle of the responses to a Get.
 func tryStoreLosesConnection(ctx context.Context, tr *storeTrial) {
 	l := ledger{}
 	tr.needStoreProxy(ctx, l, risk{
@@ -179,6 +179,29 @@ func tryStoreLosesConnection(ctx context.Context, tr *storeTrial) {
 			l[key] = keyWrites{stored: []byte("old")} // the failed write was not delayed, so it must not be blamed as a late one
 			tr.settle(ctx, l, what+", and a Put of the previous value", key)
 		}
+	}
+	tr.cutResponses(ctx, l)
+}
+
+// cutResponses cuts each response to a Get short in turn. A client reports that failure in another place than a lost response,
+// typically while the store reads the body, and the store may take it for a damaged, missing or shorter value.
+//
+// TLS delivers only whole records, so a client sees a part of a response only if that spans several. The value therefore exceeds
+// the 16 KiB of a record, and the second piece is cut even if time has run out, because the first may hold a single record.
+func (tr *storeTrial) cutResponses(ctx context.Context, l ledger) {
+	const key, what = "cut", "after the response to a Get was cut short"
+	tr.cite(unknownRule)
+	tr.insist(ctx, l, "at first", key, testFrame(0, 20<<10))
+	tr.settle(ctx, l, "at first", key)
+	hasTime := tr.budget(time.Duration(scaled(5000, 300)) * time.Millisecond)
+	for nth, isCaught := 1, true; isCaught && nth <= mostRequests && (nth <= 2 || hasTime()); nth++ {
+		trap := tr.servers.cutResponse(nth)
+		during, cancel := context.WithTimeout(ctx, outageLimit)
+		wrong, _ := l.read(during, tr.s, key)
+		cancel()
+		isCaught = trap.disarm()
+		tr.mustAfter(what, wrong)
+		tr.settle(ctx, l, what, key)
 	}
 }
 

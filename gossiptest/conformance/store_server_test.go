@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"log"
 	"net"
@@ -32,6 +33,7 @@ type database struct {
 	mu       sync.Mutex
 	values   map[[2]string][]byte // by the name of the store and the key
 	versions map[string]string    // by the name of the store
+	rejects  bool                 // the clients' credentials are no longer valid
 }
 
 // ServeHTTP applies a write that names a version only if that is the version of its store. A Delete without a name applies to all stores.
@@ -44,6 +46,10 @@ func (db *database) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name, key := query.Get("name"), query.Get("key")
 	db.mu.Lock()
 	defer db.mu.Unlock()
+	if db.rejects {
+		w.WriteHeader(http.StatusForbidden)
+		return
+	}
 	if query.Has("version") {
 		if query.Get("version") != db.versions[name] {
 			w.WriteHeader(http.StatusConflict)
@@ -77,6 +83,9 @@ type clientDesign struct {
 	deletesInAll bool          // Delete names no store
 	ignoresName  bool          // all stores share their keys
 	hidesErrors  bool          // Get takes a failed request for a missing key
+	hidesDenial  bool          // Get takes rejected credentials for a missing key
+	blamesValue  bool          // Get returns ErrDamaged if the body of a response breaks off
+	keepsPart    bool          // Get returns the part of a body that has arrived
 	skipsSame    bool          // Put does nothing if its value is that of the last write that has succeeded
 	isPlain      bool          // writes name no version
 	waits        time.Duration // if not zero, a write waits that long for the request of a canceled one
@@ -112,6 +121,9 @@ func (s *clientStore) do(ctx context.Context, method string, query url.Values, b
 		return 0, nil, err
 	}
 	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusForbidden {
+		return resp.StatusCode, nil, errors.New(resp.Status)
+	}
 	reply, err = io.ReadAll(resp.Body)
 	return resp.StatusCode, reply, err
 }
@@ -119,8 +131,12 @@ func (s *clientStore) do(ctx context.Context, method string, query url.Values, b
 func (s *clientStore) Get(ctx context.Context, key string) ([]byte, error) {
 	status, value, err := s.do(ctx, http.MethodGet, url.Values{"name": {s.name}, "key": {key}}, nil)
 	switch {
-	case status == http.StatusNotFound || err != nil && s.hidesErrors:
+	case status == http.StatusNotFound || err != nil && s.hidesErrors || status == http.StatusForbidden && s.hidesDenial:
 		return nil, storage.ErrNotFound
+	case status == http.StatusOK && err != nil && s.blamesValue:
+		return nil, storage.ErrDamaged
+	case status == http.StatusOK && s.keepsPart:
+		return value, nil
 	case err != nil:
 		return nil, err
 	}
@@ -251,6 +267,16 @@ func (d clientDesign) harness(t *testing.T) conformance.StoreHarness {
 		}
 		return connect(t, dir)
 	}}
+	h.Failing = func(t *testing.T, dir string) storage.Store {
+		s := connect(t, dir)
+		if err := s.Put(t.Context(), "key", []byte("value")); err != nil {
+			t.Fatal(err)
+		}
+		db.mu.Lock()
+		defer db.mu.Unlock()
+		db.rejects = true
+		return s
+	}
 	if d.reopens {
 		h.Reopen = func(t *testing.T, _ storage.Store, dir string) storage.Store { return connect(t, dir) }
 	}
@@ -288,6 +314,8 @@ func TestStoresWithAServer(t *testing.T) {
 			design    clientDesign
 			rule      string // "" if the store must pass, and the case must use the proxy
 		}{
+			{"failing", "is correct", clientDesign{}, ""},
+			{"failing", "takes rejected credentials for a missing key", clientDesign{hidesDenial: true}, "A nil value and any other error"},
 			{"separate", "is correct", clientDesign{reopens: true}, ""},
 			{"separate", "deletes in all stores", clientDesign{deletesInAll: true}, separate},
 			{"separate", "ignores its name", clientDesign{ignoresName: true}, separate},
@@ -299,6 +327,7 @@ func TestStoresWithAServer(t *testing.T) {
 			{"late-write", "has no version, with TLS for an IP address", clientDesign{isPlain: true, listens: "127.0.0.1"}, late},
 			{"late-write", "waits only within its process", clientDesign{waits: time.Hour, reopens: true}, late},
 			{"lost-connection", "is correct", clientDesign{}, ""},
+			{"lost-connection", "is correct, with TLS", clientDesign{listens: "localhost"}, ""},
 			{"lost-connection", "takes an error for a missing key", clientDesign{hidesErrors: true}, "A nil value and any other error"},
 			{"lost-connection", "skips a write of the previous value", clientDesign{skipsSame: true}, "A Get that starts after a Put"},
 		} {
@@ -308,6 +337,25 @@ func TestStoresWithAServer(t *testing.T) {
 					wantRule(t, err, tt.rule, storeContract)
 				} else if err != nil || strings.Contains(report, "conformance.Proxy") || strings.Contains(report, "not applicable") {
 					t.Errorf("the case returned %v, and reports:\n%s", err, report)
+				}
+			})
+		}
+	})
+}
+
+// TestResponseCutShort uses stores that handle the loss of a whole response correctly.
+func TestResponseCutShort(t *testing.T) {
+	overlapping(t, func(run func(string, func(*testing.T))) {
+		for how, design := range map[string]clientDesign{
+			"reports damage":                   {blamesValue: true},
+			"reports damage, with TLS":         {blamesValue: true, listens: "localhost"},
+			"returns a part, on a Unix socket": {keepsPart: true, listens: "unix"},
+		} {
+			run(how, func(t *testing.T) {
+				err := design.run(t, "lost-connection")
+				wantRule(t, err, "A nil value and any other error", storeContract)
+				if want := "after the response to a Get was cut short: "; !strings.Contains(fmt.Sprint(err), want) {
+					t.Errorf("the case returned %v, want an error with %q", err, want)
 				}
 			})
 		}
