@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -89,6 +90,18 @@ func TestContract(t *testing.T) {
 			}
 		}
 	}
+	// partly returns the names for Partly. The first gets no response, which delays each lookup by two seconds, so -short omits it.
+	partly := func(t *testing.T) []string {
+		targets := []string{"silent.test:1", "gone.test:1", "n1.test:1"}
+		if testing.Short() {
+			return targets[1:]
+		}
+		names.Change(func(_ string, reply *dnsmessage.Message) bool {
+			return !strings.HasPrefix(reply.Questions[0].Name.String(), "silent.test.")
+		})
+		t.Cleanup(func() { names.Change(nil) })
+		return targets
+	}
 	for kind, h := range map[string]conformance.ResolverHarness{
 		"dns": {
 			New: of("long.test:1"), Want: wantOfName,
@@ -123,7 +136,7 @@ func TestContract(t *testing.T) {
 				}
 			},
 			Partly: func(t *testing.T) resolver.Resolver {
-				names.SetSRV("_partly._tcp.test", "gone.test:1", "n1.test:1")
+				names.SetSRV("_partly._tcp.test", partly(t)...)
 				return parse(t, "srv=_partly._tcp.test")
 			},
 		},
@@ -150,7 +163,7 @@ func TestContract(t *testing.T) {
 					return plain(ip)
 				}
 			},
-			Partly: file("gone.test:1\nn1.test:1"),
+			Partly: func(t *testing.T) resolver.Resolver { return file(strings.Join(partly(t), "\n"))(t) },
 		},
 		"http-lb": {
 			New: server(says(list)), Want: wantOfList,
@@ -173,7 +186,7 @@ func TestContract(t *testing.T) {
 				}
 			},
 			Nobody:  server(says("")),
-			Failing: server(http.NotFound),
+			Failing: server(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }),
 			Silent:  server(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }),
 			Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
 				next, body := numbered(), ""
@@ -184,7 +197,7 @@ func TestContract(t *testing.T) {
 					return plain(ip)
 				}
 			},
-			Partly: server(says("gone.test:1\nn1.test:1")),
+			Partly: func(t *testing.T) resolver.Resolver { return server(says(strings.Join(partly(t), "\n")))(t) },
 		},
 	} {
 		h.Soak = time.Millisecond // these resolvers keep nothing between lookups

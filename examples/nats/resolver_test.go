@@ -125,8 +125,12 @@ func TestResolver(t *testing.T) {
 		},
 		Failing: func(t *testing.T) resolver.Resolver {
 			b := startBroker(t)
-			defer b.stop()
-			return openResolver(t, b.url())
+			r := openResolver(t, b.url())
+			b.stop()
+			eventually(t, func() error { // another process may have borrowed the port
+				return b.startWith(&server.Options{JetStream: true, Authorization: "a token that the resolver lacks"})
+			})
+			return r
 		},
 		Silent: func(t *testing.T) resolver.Resolver {
 			url, stall := startStallingProxy(t, startBroker(t))

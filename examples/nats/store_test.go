@@ -53,7 +53,7 @@ func TestStore(t *testing.T) {
 		Failing: func(t *testing.T, dir string) storage.Store {
 			s := open(t, dir)
 			check(t, s.Put(t.Context(), "key", []byte("value")))
-			servers[t].kill()
+			check(t, s.(*Store).client.(*redis.Client).Do(t.Context(), "ACL", "SETUSER", "default", "-@all").Err()) // revokes all rights
 			return s
 		},
 		Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {

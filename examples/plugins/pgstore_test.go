@@ -81,9 +81,14 @@ func TestStore(t *testing.T) {
 			return s
 		},
 		Failing: func(t *testing.T, dir string) storage.Store {
-			s := open(t, dir)
+			s := open(t, dir).(*PostgresStore)
 			check(t, s.Put(t.Context(), "key", []byte("value")))
-			server.kill()
+			config := s.pool.Config()
+			config.ConnConfig.Password = "revoked"
+			rejected, err := pgxpool.NewWithConfig(context.Background(), config)
+			check(t, err)
+			t.Cleanup(rejected.Close)
+			s.pool = rejected
 			return s
 		},
 		Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {

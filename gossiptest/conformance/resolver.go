@@ -30,8 +30,11 @@ type ResolverHarness struct {
 	// no records. If it is nil, the "nobody" case is skipped.
 	Nobody func(t *testing.T) resolver.Resolver
 
-	// Failing returns a resolver whose lookup fails, for example because its file is missing or its server refuses
-	// requests. If it is nil, the "failing" case is skipped, which is appropriate for a resolver that never fails.
+	// Failing returns a resolver whose lookup fails, for example because its file is missing. If it is nil, the
+	// "failing" case is skipped, which is appropriate for a resolver that never fails.
+	//
+	// If the source needs credentials, let it reject them. Only that finds a resolver that takes "forbidden" for an
+	// empty list, and Flaky covers a source that is down.
 	Failing func(t *testing.T) resolver.Resolver
 
 	// Silent returns a resolver whose source never responds, so that Resolve blocks until its context is done. For
@@ -52,8 +55,12 @@ type ResolverHarness struct {
 	// A resolver with a server should connect to the address that [Proxy] returns, and the function to the server itself.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
-	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
-	// nil, the "one-answers" case is skipped, which is appropriate for a resolver with a single source.
+	// Partly returns a resolver with several sources, of which only one returns addresses. If it is nil, the
+	// "one-answers" case is skipped, which is appropriate for a resolver with a single source.
+	//
+	// Let the first source never respond, as for Silent. Only that finds a resolver that has no timeout for each
+	// source, and so never returns the addresses of the others. Like a node, the case sets no deadline, and waits 15
+	// seconds for a result by default. If the resolver can have three sources, let the second return an error.
 	Partly func(t *testing.T) resolver.Resolver
 
 	// Flaky returns a resolver that finds addresses, and a function that makes its source fail or work again. If both

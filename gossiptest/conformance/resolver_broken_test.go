@@ -283,10 +283,23 @@ var brokenResolvers = []brokenResolverKind{
 			return func(ctx context.Context) ([]transport.Addr, error) {
 				addrs, err := d.answer(ctx)
 				for _, o := range d.others {
-					_, failed := o.answer(ctx)
+					_, failed := o.answerInTime(ctx)
 					err = errors.Join(err, failed)
 				}
 				return addrs, err
+			}
+		},
+	},
+	{
+		caughtBy: "one-answers", how: "has no timeout for each source",
+		resolver: func(d *directory, _ <-chan struct{}) resolver.Func {
+			return func(ctx context.Context) ([]transport.Addr, error) {
+				for _, o := range d.others {
+					if addrs, err := o.answer(ctx); err == nil {
+						return addrs, nil
+					}
+				}
+				return d.answer(ctx)
 			}
 		},
 	},

@@ -47,7 +47,7 @@ func (d *directory) answer(ctx context.Context) ([]transport.Addr, error) {
 	}
 	addrs, answered := slices.Clone(d.look()), !d.fails && !d.isDown.Load()
 	for _, o := range d.others {
-		if more, err := o.answer(ctx); err == nil {
+		if more, err := o.answerInTime(ctx); err == nil {
 			addrs, answered = append(addrs, more...), true
 		}
 	}
@@ -55,6 +55,16 @@ func (d *directory) answer(ctx context.Context) ([]transport.Addr, error) {
 		return nil, errNoAnswer
 	}
 	return addrs, nil
+}
+
+// answerInTime is like answer, but gives up on a silent source. Other sources get no timeout, which a busy machine could exceed.
+func (d *directory) answerInTime(ctx context.Context) ([]transport.Addr, error) {
+	if !d.wait {
+		return d.answer(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Millisecond)
+	defer cancel()
+	return d.answer(ctx)
 }
 
 // breakResolver returns a resolver that is broken in some way. over is closed at the end of the
@@ -98,7 +108,7 @@ func baseResolvers(br breakResolver) conformance.ResolverHarness {
 			return open(t, d), d.isDown.Store
 		},
 		Partly: func(t *testing.T) resolver.Resolver {
-			return open(t, &directory{fails: true, others: []*directory{{addrs: someAddrs(1)}, {fails: true}}})
+			return open(t, &directory{fails: true, others: []*directory{{wait: true}, {addrs: someAddrs(1)}, {fails: true}}})
 		},
 	}
 }
