@@ -188,7 +188,8 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		}
 		tr.must(wrong)
 
-		tr.insist(ctx, l, "after a Get that was canceled", "passing", value)
+		// This is the first write that has to succeed since the canceled Put, so either call may be the cause of a failure.
+		tr.insist(ctx, l, "after canceled writes and reads", "passing", value)
 		err, wrong = cancelDuring("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
 		l.record("passing", nil, err)
 		if err == nil {

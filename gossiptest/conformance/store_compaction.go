@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -23,6 +24,8 @@ type fileChange struct {
 	path, to string // to is the new path after a rename
 }
 
+func (c fileChange) isRename() bool { return c.kind == fileRenamed }
+
 type changeKind int
 
 const (
@@ -40,12 +43,55 @@ type compaction struct {
 	data     []byte            // its contents
 }
 
+// A spaceUse follows the files of a store whose first large value is replaced, to see whether the store writes over old values.
+// A database of pages does, such as SQLite or bbolt, and so has no garbage to compact.
+type spaceUse struct {
+	first, last map[string][]byte // the contents of the files, by path; first has largeValue(0)
+	mayCompact  bool              // a file was renamed, removed or shortened, or could not be read
+}
+
+// note records the current contents of the files, and some of their changes.
+func (u *spaceUse) note(files map[string][]byte, changes []fileChange) {
+	u.mayCompact = u.mayCompact || files == nil || slices.ContainsFunc(changes, fileChange.isRename)
+	for path, data := range u.last {
+		u.mayCompact = u.mayCompact || len(files[path]) < len(data)
+	}
+	if u.first == nil {
+		u.first = files
+	}
+	u.last = files
+}
+
+// isReused reports whether the first large value has been overwritten in place. The sizes of the files do not show that,
+// because a log may allocate its space in advance. The result is false for a store that encrypts its values.
+func (u *spaceUse) isReused() bool {
+	if u.mayCompact {
+		return false
+	}
+	const samples, size = 4, 32 // more than one sample, because the end of a page may split some
+	value := largeValue(0)
+	for i := range samples {
+		sample := value[i*len(value)/samples:][:size]
+		for path, data := range u.first {
+			if bytes.Contains(data, sample) && !bytes.Contains(u.last[path], sample) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // crashDuringCompaction is a part of the crash-during-put case.
 func (tr *storeTrial) crashDuringCompaction(ctx context.Context) {
 	if files := readFiles(tr.dirs[len(tr.dirs)-1]); files != nil && len(files) == 0 {
 		return // any compaction is a matter for the store's server
 	}
-	c, why := tr.findCompaction(ctx)
+	var space spaceUse
+	c, why := tr.findCompaction(ctx, &space)
+	if c == nil && space.isReused() {
+		tr.notChecked("a crash during compaction, which the store does not seem to need, because it reuses the space in its files")
+		return
+	}
 	if c == nil {
 		tr.atRisk(risk{"a crash during compaction, if the store compacts its files",
 			"a temporary file that the crash leaves behind can replace or corrupt stored values", why})
@@ -60,7 +106,8 @@ func (tr *storeTrial) crashDuringCompaction(ctx context.Context) {
 }
 
 // findCompaction overwrites values in a new store until that replaces a file. If it does not, the second result says why.
-func (tr *storeTrial) findCompaction(ctx context.Context) (_ *compaction, why string) {
+// It records in space what happens to the files meanwhile.
+func (tr *storeTrial) findCompaction(ctx context.Context, space *spaceUse) (_ *compaction, why string) {
 	if tr.harness.Flaky == nil {
 		return nil, "set Flaky, with which the suite opens its own copies"
 	}
@@ -79,11 +126,14 @@ func (tr *storeTrial) findCompaction(ctx context.Context) (_ *compaction, why st
 	// observe returns the compaction that step causes, or nil. The step writes the given values to key.
 	observe := func(step func(), key string, values ...[]byte) *compaction {
 		c := &compaction{dir: dir, before: readFiles(dir), possible: maps.Clone(l)}
-		isConsistent := c.before != nil && len(w.changes()) == 0
+		earlier := w.changes()
+		isConsistent := c.before != nil && len(earlier) == 0
 		c.possible[key] = keyWrites{stored: l[key].stored, pending: values}
 		step()
 		tr.waitIdle(ctx) // the store may compact in the background
-		c.temp, c.data = findTemporary(w.changes())
+		changes := w.changes()
+		space.note(c.before, slices.Concat(earlier, changes))
+		c.temp, c.data = findTemporary(changes)
 		if !isConsistent || c.temp == "" {
 			return nil
 		}
@@ -168,8 +218,7 @@ func (tr *storeTrial) resumeCompaction(ctx context.Context, c *compaction, size 
 		defer cancel()
 		tr.waitIdle(brief)
 		_, err := os.Stat(image + c.temp[len(c.dir):])
-		isRename := func(change fileChange) bool { return change.kind == fileRenamed }
-		return err != nil || w == nil || slices.ContainsFunc(w.changes(), isRename)
+		return err != nil || w == nil || slices.ContainsFunc(w.changes(), fileChange.isRename)
 	}
 	m, data := model{"kept": []byte("value")}, newNoise(largestValue/8)
 	tr.mustAfter(what, m.write(ctx, tr.s, "large", value))

@@ -17,13 +17,14 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
 // A journalDesign says when a journal compacts, and how it treats the temporary file.
 type journalDesign struct {
 	when string // "garbage", "ratio", "writes", "close" or "never"
-	temp string // "truncates", "adopts" and "renumbers" are correct; "overwrites", "appends" and "trusts" are not
+	temp string // "truncates", "adopts" and "renumbers" are correct; "overwrites", "appends", "trusts" and "none" are not
 }
 
 // A journal is a store on an append-only file, which it compacts into a temporary one.
@@ -123,6 +124,9 @@ func (j *journal) compact() error {
 		flag = 0
 	case "appends":
 		flag = os.O_APPEND
+	case "none":
+		j.size, j.writes = len(data), 0
+		return writeFile(j.path("log"), os.O_TRUNC, data)
 	case "renumbers":
 		temp = j.path(fmt.Sprint("temp", j.size))
 	}
@@ -192,6 +196,7 @@ func TestCrashDuringCompaction(t *testing.T) {
 		{journalDesign{"close", "appends"}, lost},
 		{journalDesign{"close", "truncates"}, "not checked: nothing"},
 		{journalDesign{"never", "truncates"}, "remedy: the suite saw no"},
+		{journalDesign{"garbage", "none"}, "remedy: the suite saw no"},
 	} {
 		t.Run(tt.design.when+"/"+tt.design.temp, func(t *testing.T) {
 			if testing.Short() && i >= 2 {
@@ -202,6 +207,26 @@ func TestCrashDuringCompaction(t *testing.T) {
 				t.Errorf("the check returned %q and error %v, want %q", list, err, tt.want)
 			}
 		})
+	}
+}
+
+// TestReusedSpaceIsNoSeriousGap uses a store that writes over its old values, as SQLite and bbolt do, and so need not compact.
+func TestReusedSpaceIsNoSeriousGap(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the suite sees temporary files only on Linux")
+	}
+	open := func(t *testing.T, dir string) storage.Store {
+		put := func(_ context.Context, key string, value []byte) error {
+			return writeFile(filepath.Join(dir, key), 0, value)
+		}
+		if err := put(t.Context(), "header", nil); err != nil {
+			t.Fatal(err)
+		}
+		return &gossipfake.Store{PutFunc: put}
+	}
+	list, err := conformance.CrashDuringCompaction(t, withFlaky(conformance.StoreHarness{Open: open}))
+	if want := "reuses the space in its files"; err != nil || !strings.Contains(list, want) || strings.Contains(list, "serious") {
+		t.Errorf("the check returned %q and error %v, want %q, and no serious gap", list, err, want)
 	}
 }
 

@@ -130,7 +130,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 			return key, value(r.IntN(1 << r.IntN(14)))
 		}
 	}
-	restarts := 0
+	restarts, planned, omitted := 0, 0, 0
 	for _, phase := range []struct {
 		what           string
 		writes, period int // the store is verified after each period of writes
@@ -160,10 +160,14 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 				restarts++
 				tr.verify(ctx, m, restarts, what)
 			}
-			if !more && i < phase.writes {
-				tr.notChecked(fmt.Sprintf("more than %d %s, because "+outOfTime, i, phase.what))
+			if !more {
+				omitted += phase.writes - i
 			}
 		}
+		planned += phase.writes
+	}
+	if omitted > 0 {
+		tr.notChecked(fmt.Sprintf("%d of %d writes, because "+outOfTime, omitted, planned))
 	}
 
 	// A node saves its peers and its entries concurrently. A write that another overtakes is lost only on disk.

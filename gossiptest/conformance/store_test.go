@@ -187,3 +187,44 @@ func ExampleStoreCases() {
 	// 25 cases
 	// crash-during-put: A crash during Put must leave either the old value or the new value.
 }
+
+// TestCanceledWriteIsNamed uses a store that cannot write after a canceled Put, like one that never reloads its version. The case
+// notices that only after it has also canceled a Get, which must not get the blame.
+func TestCanceledWriteIsNamed(t *testing.T) {
+	h := baseStores(func(d *baseDisk) brokenStore {
+		s, isStale := baseStore{d}, false
+		return brokenStore{baseStore: s, put: func(ctx context.Context, key string, value []byte) error {
+			if isStale {
+				return errors.New("precondition failed")
+			}
+			pause()
+			isStale = ctx.Err() != nil
+			return s.Put(ctx, key, value)
+		}}
+	})
+	err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, "context-ends", h) })
+	if want := "after canceled writes and reads: put of "; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("the case returned %v, want an error with %q", err, want)
+	}
+}
+
+// TestSlowStoreHasOneGap checks that the workloads for which a store is too slow share one line of the summary.
+func TestSlowStoreHasOneGap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short leaves out the history case")
+	}
+	h := baseStores(func(d *baseDisk) brokenStore {
+		return withStore(baseStore{d}, func(context.Context) error {
+			time.Sleep(100 * time.Millisecond)
+			return nil
+		})
+	})
+	var report string
+	err := inBubble(t, func(t *testing.T) (err error) {
+		report, err = reportStoreCase(t, "history", h)
+		return err
+	})
+	if got := strings.Count(report, "time ran out"); err != nil || got != 1 {
+		t.Errorf("the case returned %v, and reports %d times that time ran out, want once:\n%s", err, got, report)
+	}
+}
