@@ -2,6 +2,7 @@ package conformance_test
 
 import (
 	"context"
+	"encoding/gob"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -22,6 +24,7 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
@@ -130,6 +133,62 @@ func runPooledThroughProxy(n int) func(t *testing.T, name string) error {
 	}
 }
 
+// reusingAdapter returns a harness for msgtransport with an adapter whose Connect never opens a new connection. Each message
+// makes a round trip to an echo server.
+func reusingAdapter() conformance.TransportHarness {
+	type envelope struct {
+		Inbox   string
+		Message []byte
+	}
+	return conformance.TransportHarness{New: func(t *testing.T, n int) (ts []transport.Transport) {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { l.Close() })
+		go func() {
+			if c, err := l.Accept(); err == nil {
+				defer c.Close()
+				io.Copy(c, c)
+			}
+		}()
+		c, err := net.Dial("tcp", conformance.Proxy(t, l.Addr().String()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+
+		var inboxes sync.Map
+		out, in := gob.NewEncoder(c), gob.NewDecoder(c)
+		go func() {
+			for e := new(envelope); in.Decode(e) == nil; {
+				if deliver, ok := inboxes.Load(e.Inbox); ok {
+					deliver.(func([]byte))(e.Message)
+				}
+			}
+		}()
+		broker := msgtransport.Broker{Connect: func(_ context.Context, inbox string, deliver func([]byte)) (msgtransport.Conn, error) {
+			inboxes.Store(inbox, deliver)
+			return publisher(func(inbox string, message []byte) error { return out.Encode(envelope{inbox, message}) }), nil
+		}}
+		for i := range n {
+			tr, err := msgtransport.Listen(t.Context(), transport.MakeAddr("broker", fmt.Sprint("node-", i)), broker, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { tr.Close() })
+			ts = append(ts, tr)
+		}
+		return ts
+	}}
+}
+
+// A publisher is a msgtransport.Conn that has nothing to close.
+type publisher func(inbox string, message []byte) error
+
+func (p publisher) Publish(inbox string, message []byte) error { return p(inbox, message) }
+func (p publisher) Close() error                               { return nil }
+
 // runRepeatingTransport runs a case on transports that confirm each frame to a server, and send it again if that fails.
 func runRepeatingTransport(t *testing.T, name string) error {
 	server := httptest.NewServer(http.NotFoundHandler())
@@ -213,8 +272,8 @@ func TestLeaseIsListedAsUnchecked(t *testing.T) {
 	}
 }
 
-// TestDeadConnections checks that a plugin that replaces its connections passes, and that only a transport fails otherwise;
-// see systemFaults for that.
+// TestDeadConnections checks that a plugin that replaces its connections passes, and that only a transport fails otherwise.
+// The hint must suit an adapter for msgtransport; systemFaults has a transport of another kind.
 func TestDeadConnections(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for timeouts on real sockets")
@@ -232,6 +291,14 @@ func TestDeadConnections(t *testing.T) {
 		run("transport", func(t *testing.T) {
 			if err := runPooledThroughProxy(3)(t, "dead-connection"); err != nil {
 				t.Error(err)
+			}
+		})
+		run("adapter", func(t *testing.T) {
+			h := reusingAdapter()
+			cases := conformance.TransportCases(h)
+			err := cases[slices.IndexFunc(cases, func(c conformance.TransportCase) bool { return c.Name == "dead-connection" })].Run(t, h)
+			if got, want := fmt.Sprint(err), "let each Connect"; !strings.Contains(got, want) || strings.Contains(got, "ping the broker") {
+				t.Errorf("the case returned %v, want an error with %q, and without the advice to ping", err, want)
 			}
 		})
 		for timeout, rule := range map[time.Duration]string{5 * time.Second: "", 0: "A failure must not outlast its cause"} {

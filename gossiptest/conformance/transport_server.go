@@ -18,12 +18,17 @@ func tryTransportDeadConnection(ctx context.Context, tr *transportTrial) {
 		what: "a connection to the broker that dies silently",
 		harm: "without pings, the node stays cut off until it restarts",
 	})
+	hint := "ping the broker, because a proxy answers TCP keepalives"
+	if tr.usesMsgtransport() {
+		hint = "msgtransport calls Connect again when a connection is silent, so let each Connect open a new connection, " +
+			"and subscribe such that the dead connection takes no share of the inbox's messages"
+	}
 	tr.servers.freeze()
 	defer tr.servers.cut()
 	limit := replacementTime + tr.patience() - minPatience // a longer Timeout allows for a slower machine
 	tr.must(tr.outlastDeadConnections(ctx, limit, func() error {
 		if !s.works(ctx, peer, promptly) {
-			return errors.New("no new link has worked; ping the broker, because a proxy answers TCP keepalives")
+			return errors.New("no new link has worked; " + hint)
 		}
 		return nil
 	}))
@@ -59,7 +64,7 @@ func (tr *transportTrial) listBrokerRisks() {
 	if tr.harness.Flaky == nil {
 		tr.atRisk(outageRisk("an outage of the broker", "set the harness's Flaky to restart the broker"))
 	}
-	if !tr.isIn("/transport/msgtransport.") { // that package retransmits, whatever its adapter does
+	if !tr.usesMsgtransport() { // that package retransmits, whatever its adapter does
 		tr.atRisk(risk{
 			what:   "a message that the broker drops while the connection stays open, which the suite cannot cause",
 			harm:   "a link that does not notice the gap loses frames, and its nodes miss entries or blame each other",
@@ -67,3 +72,6 @@ func (tr *transportTrial) listBrokerRisks() {
 		})
 	}
 }
+
+// usesMsgtransport reports whether the transports are built on package msgtransport, so that the plugin is only an adapter.
+func (tr *transportTrial) usesMsgtransport() bool { return tr.isIn("/transport/msgtransport.") }
