@@ -128,7 +128,7 @@ func TestResolver(t *testing.T) {
 			r := openResolver(t, b.url())
 			b.stop()
 			eventually(t, func() error { // another process may have borrowed the port
-				return b.startWith(&server.Options{JetStream: true, Authorization: "a token that the resolver lacks"})
+				return b.startWith(&server.Options{JetStream: true, Authorization: "unknown to the resolver"})
 			})
 			return r
 		},

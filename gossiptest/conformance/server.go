@@ -16,8 +16,8 @@ import (
 )
 
 // Proxy returns the address at which a plugin must connect to its server or broker, so that the suite can delay requests,
-// lose or truncate responses, and let connections die silently. The server's address is a "host:port" for TCP, or the absolute path of a Unix socket, and the result
-// has the same form. Proxy calls t.Fatal for any other address, such as a URL.
+// lose or truncate responses, and let connections die silently. The server's address is a "host:port" for TCP, or the
+// absolute path of a Unix socket, and the result has the same form. Proxy calls t.Fatal for any other address, such as a URL.
 //
 // Call Proxy in the harness's New, Open or Changing, with the t that the function receives:
 //
