@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -145,7 +146,11 @@ func TestNames(t *testing.T) {
 			s.At(time.Duration(i)*2*time.Second, func() { c.App(i % 3).Add(fmt.Sprint(i)) })
 		}
 		s.RunFor(30 * time.Second)
+		c.App(0).Add("last") // the faults have ended, so no crash can lose this name
 		c.Converged(10*time.Second, func(n *Names) any { return n.List() })
+		if got := c.App(1).List(); !slices.Contains(got, "last") {
+			s.Errorf("all servers agree on %q, without the last name", got)
+		}
 	})
 }
 
@@ -185,13 +190,22 @@ func TestTwoNodes(t *testing.T) {
 	}
 }
 
-func TestFake(t *testing.T) {
-	store := &gossipfake.Store{PutFunc: func(context.Context, string, []byte) error { return errors.New("disk full") }}
-	n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }})
-
-	if err := n.Stop(); err != nil {
-		t.Error(err)
-	}
+func TestDiskFull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &gossipfake.Store{PutFunc: func(context.Context, string, []byte) error { return errors.New("disk full") }}
+		n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) {
+			c.Store, c.KeepInfos = store, []string{"order:"}
+		}})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		err := n.Put(ctx, "order:1", []byte("paid"), &gossip.WriteOptions{Stored: true})
+		if !errors.Is(err, context.DeadlineExceeded) { // the node retries the store until then
+			t.Errorf("Put returned %v, want a timeout", err)
+		}
+		if err := n.Stop(); err == nil {
+			t.Error("Stop has not reported that the order is not persisted")
+		}
+	})
 }
 
 func configForDays(h *gossiptest.Host) gossip.Config {

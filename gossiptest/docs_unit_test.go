@@ -132,5 +132,8 @@ func TestPartitionAndHeal(t *testing.T) {
 		}
 		c.Heal()
 		c.Converged(10*time.Second, func(o *Orders) any { return o.Paid() })
+		if !c.App(1).Paid()["order:1"] {
+			s.Error("the order has not arrived after the partition")
+		}
 	})
 }
