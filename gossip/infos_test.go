@@ -198,6 +198,16 @@ func TestProtoRoundTrip(t *testing.T) {
 	})
 }
 
+func TestAddInfoProtoReportsMarshalError(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := start(t, config(net, 1))
+		if err := g.AddInfoProto("k", &gossippb.UnresolvedAddr{Address: "\xff"}, 0); err == nil {
+			t.Error("AddInfoProto of invalid UTF-8 = nil, want an error")
+		}
+		wantInfo(t, g, "k", "")
+	})
+}
+
 func TestGetInfosAsJSON(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))

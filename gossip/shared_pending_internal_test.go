@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 )
@@ -156,6 +157,45 @@ func pauseLoop(g *Gossip) (resume func()) {
 	g.inbox.call(func() { <-resumed })
 	synctest.Wait()
 	return func() { close(resumed) }
+}
+
+// TestUpdateWaitsForLastQueuedVersion calls Update when the loop has processed the first of two versioned writes. Reads do not
+// show the second one yet, so an Update that did not wait for it would overwrite it unseen.
+func TestUpdateWaitsForLastQueuedVersion(t *testing.T) {
+	inBubble(t, func(t *testing.T, g *Gossip) {
+		view, err := NewKey("k", JSON[int](), nil).View(g, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		// Each write gets a batch of its own, which begins with a pause.
+		resume := pauseLoop(g)
+		for i, value := range []string{"100", "200"} {
+			opts := &WriteOptions{Version: time.Now().Add(time.Duration(i-60) * time.Minute), NoWait: true}
+			if err := g.Put(t.Context(), "k:x", []byte(value), opts); err != nil {
+				t.Error(err)
+			}
+			next := pauseLoop(g)
+			resume()
+			synctest.Wait()
+			resume = next
+		}
+		if got, _ := view.Get("x"); got != 100 {
+			t.Errorf("between the two writes, the value is %d, want 100", got)
+		}
+
+		updated := make(chan error)
+		go func() {
+			updated <- view.Update(t.Context(), "x", func(n int, _ bool) (int, error) { return n + 1, nil })
+		}()
+		synctest.Wait()
+		resume()
+		if err := <-updated; err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := view.Get("x"); got != 201 {
+			t.Errorf("after Update, the value is %d, want 201", got)
+		}
+	})
 }
 
 // TestInfosAfterMergesPages reads many pages of records and pending writes. Their densities differ between the parts of the

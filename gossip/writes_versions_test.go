@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -49,6 +50,41 @@ func TestNewerVersionWins(t *testing.T) {
 					t.Errorf("node %d: the stamp is %v, want the version %v", g.GetNodeID(), info.Stamp, made.Add(time.Second))
 				}
 			}
+		}
+	})
+}
+
+// TestNodeReplacesItsOwnVersion writes two values with the same version on one node. The later value wins.
+func TestNodeReplacesItsOwnVersion(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := start(t, config(net, 1))
+		opts := &gossip.WriteOptions{Version: time.Now().Add(-time.Hour)}
+		for _, value := range []string{"first", "second"} {
+			if err := g.Put(t.Context(), "k", []byte(value), opts); err != nil {
+				t.Fatal(err)
+			}
+			wantInfo(t, g, "k", value)
+		}
+	})
+}
+
+// TestStampAfterFutureVersionIsFinal queues an ordinary write behind one whose version is in the future. The timestamp that
+// reads report for the queued write must be the one with which it is published.
+func TestStampAfterFutureVersionIsFinal(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := nodetest.New(t, config(net, 1))
+		if err := g.Put(t.Context(), "k", []byte("a"), &gossip.WriteOptions{Version: time.Now().Add(time.Hour), NoWait: true}); err != nil {
+			t.Fatal(err)
+		}
+		mustAdd(t, g, "k", "b")
+		queued := maps.Collect(g.Infos("k"))["k"].Stamp
+		gossiptest.Start(t, g)
+		if err := g.Sync(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		wantInfo(t, g, "k", "b")
+		if got := maps.Collect(g.Infos("k"))["k"].Stamp; !got.Equal(queued) {
+			t.Errorf("Stamp after Sync = %v, want %v as before", got, queued)
 		}
 	})
 }
