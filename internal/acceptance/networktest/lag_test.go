@@ -177,6 +177,30 @@ func TestLagOnASlowLine(t *testing.T) {
 	})
 }
 
+// TestLargeValuesInTransitAreNoStall sends values of which each takes longer to arrive than a node waits for progress. Their
+// fragments count as progress.
+func TestLargeValuesInTransitAreNoStall(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		writer := s.grow(1, 1)[0]
+		s.rate = mbit / 4
+		p := s.start(2)
+		time.Sleep(10 * time.Second)
+		must(t, writer.fill("large:", 4, 500_000, 0)) // each takes 16 s on the line
+		wasBehind := false
+		for second := range 80 {
+			time.Sleep(time.Second)
+			lag := p.Status().Lag
+			if lag.Stalled {
+				t.Fatalf("after %d s, Lag = %+v, want a node that is advancing", second+1, lag)
+			}
+			wasBehind = wasBehind || !lag.Since.IsZero()
+		}
+		if !wasBehind {
+			t.Error("the node has never reported lag")
+		}
+	})
+}
+
 func TestWithheldEntriesAreReported(t *testing.T) {
 	play(t, func(t *testing.T, s *site) {
 		s.configure = func(id int, c *gossip.Config) { c.Limits.Value = 40_000 / id }
