@@ -173,6 +173,21 @@ func TestDepartureProlongsTheSearch(t *testing.T) {
 	wantHandover(t, w, true)
 }
 
+// A departure prolongs only the search. Once the successor has confirmed, a peer that hangs has half a ping interval (rule H2).
+func TestDepartureDoesNotProlongWaitForOtherPeers(t *testing.T) {
+	w, p := nodeWithManualDials(t)
+	successor, hanging := &respondingPeer{peer: p}, w.admitted(t, 11, 1, wire.Chord)
+	addMembers(w, p, 1)
+	beginToLeave(t, w)
+	w.respondFor(400*ms, successor)
+	if len(w.nodes[1].replies) > 0 {
+		t.Fatal("the node has waited less than half a ping interval for its other peer")
+	}
+	hanging.send(departureOf(w, 1001))
+	w.respondFor(200*ms, successor)
+	wantHandover(t, w, false)
+}
+
 // A node that does not leave says no Bye, so it occupies the connection slot of its successor until it exits.
 func TestStayingNodeDoesNotHoldDialedSuccessor(t *testing.T) {
 	w, p := nodeWithManualDials(t)

@@ -229,3 +229,32 @@ func TestStoredTombstonesIgnoreEntryLimit(t *testing.T) {
 		t.Errorf("%d LimitHit events, want 1", got)
 	}
 }
+
+// The budget for deletions grows at a start only if those on disk exceed it. A node that is busy stops with a budget that is
+// exactly full, and must not hold twice as many deletions after each restart.
+func TestOnlyExcessOfStoredDeletionsExtendsBudget(t *testing.T) {
+	const budget = 4
+	for _, tt := range []struct{ stored, want int }{
+		{stored: budget, want: budget},
+		{stored: budget + 1, want: budget + 2},
+	} {
+		w := newWorld(1, func(cfg *core.Config) { cfg.Limits.Tombstones = budget })
+		for i := range tt.stored {
+			body := wire.Body{Stamp: wire.Stamp{Wall: epoch}, State: wire.Tombstone, TTL: 24 * hour}.With(fmt.Sprint("gone", i), "")
+			w.nodes[1].cfg.Stored = append(w.nodes[1].cfg.Stored, (&core.Record{From: core.FromBase, Born: 1}).WithBody(body))
+		}
+		w.start(1)
+		w.add(1, "new", "v", 0)
+		w.remove(1, "new")
+		w.run(60 * second)
+		c, got := w.nodes[1].core, 0
+		for _, key := range c.Keys() {
+			if c.Record(key).State == wire.Tombstone {
+				got++
+			}
+		}
+		if got != tt.want {
+			t.Errorf("after %d stored deletions and a new one, the node holds %d, want %d", tt.stored, got, tt.want)
+		}
+	}
+}

@@ -526,6 +526,45 @@ func TestExchangeRefusalAppliesNothing(t *testing.T) {
 	}
 }
 
+// Every origin that a request names counts toward Limits.Origins, whichever part of the request names it. The spare origins
+// are only for linked peers.
+func TestExchangeRespectsLimitOnOrigins(t *testing.T) {
+	for name, naming := range map[string]func(o core.Origin, key string) part{
+		"entries":   func(o core.Origin, key string) part { return info(o, 1, key, "v", 1, 0) },
+		"ranges":    func(o core.Origin, _ string) part { return claim(o, 0, 1) },
+		"stand-ins": func(o core.Origin, key string) part { return superseded(o, 1, key) },
+		"markers": func(o core.Origin, key string) part {
+			marker := wire.Withheld{
+				Key: key, NodeID: o.Node, Incarnation: o.Incarnation, Seq: 1,
+				KeySize: len(key), ValueSize: 1 << 24, Stamp: wire.Stamp{Wall: epoch},
+			}
+			return func(b []byte) []byte { return wire.AppendWithheld(b, marker) }
+		},
+	} {
+		const limit = 3 // the node's own origin, and two more
+		for _, origins := range []uint64{limit - 1, limit} {
+			w := newWorld(1, func(c *core.Config) { c.Limits.Origins, c.Limits.SpareOrigins = limit, 10 })
+			w.start(1)
+			w.add(1, "own", "v", 0)
+			var parts []part
+			for i := range origins {
+				parts = append(parts, naming(core.Origin{Node: 60 + i, Incarnation: 1}, fmt.Sprint("k", i)))
+			}
+			var got, want wire.Refusal
+			if bye := w.client(t, 50).call(1, parts...).Bye; bye != nil {
+				got = bye.Reason
+			}
+			if origins == limit {
+				want = wire.Busy
+			}
+			if known := w.nodes[1].core.KnownOrigins(); got != want || known > limit {
+				t.Errorf("%s of %d origins: the refusal is %v, and the node knows %d origins; want %v and at most %d",
+					name, origins, got, known, want, limit)
+			}
+		}
+	}
+}
+
 // A node with no free connection slot must redirect a caller, but still apply the entries in its request.
 func TestExchangeFullNodeAppliesEntries(t *testing.T) {
 	w := fullNode(t, 3)
