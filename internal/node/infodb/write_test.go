@@ -184,6 +184,39 @@ func TestStaleChunkAfterLog(t *testing.T) {
 	}
 }
 
+// A rollback brings back the chunks that a merge has deleted. If they outlasted the rewrite that repairs the loss, the next start
+// would take them for the end of the log, and would load keys that have been deleted since.
+func TestRewriteAfterRollbackDeletesMergedChunks(t *testing.T) {
+	s := new(pickyStore)
+	db, _ := load(t, s)
+	backup := map[string]string{}
+	for n := 1; n <= 8; n++ {
+		write(t, db, fmt.Sprint("deleted", n), "v", false)
+		value, err := s.Get(t.Context(), chunk(n))
+		if err != nil {
+			t.Fatal(err)
+		}
+		backup[chunk(n)] = string(value)
+	}
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), false); err != nil || s.has(chunk(8)) {
+		t.Fatalf("Write = %v, and chunk 8 exists: %t; want it merged", err, s.has(chunk(8)))
+	}
+	for key, value := range backup {
+		s.plant(key, value)
+	}
+	if err := db.Check(t.Context()); !errors.Is(err, infodb.ErrLost) {
+		t.Fatalf("Check after the rollback = %v, want ErrLost", err)
+	}
+
+	write(t, db, "kept", "v", true)
+	if s.has(chunk(8)) {
+		t.Error("the rewrite has left chunk 8")
+	}
+	if got, found, err := start(t, s); got != "kept" || len(found.Damaged) > 0 {
+		t.Errorf("start = %q, %v with the damage %v, want kept", got, err, found.Damaged)
+	}
+}
+
 // Only old chunks can wait for the next start. It would take the chunks of a failed rewrite for part of the log, and would not
 // find the old chunks below a gap, which the last rewrite may be repairing.
 func TestLastWriteCleansUpWhatNoStartCould(t *testing.T) {
