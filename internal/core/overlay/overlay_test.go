@@ -1,8 +1,6 @@
 package overlay_test
 
 import (
-	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -12,80 +10,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core/overlay"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
-
-// node drives an overlay in place of the core. The test advances the time and decides the outcome of each dial.
-type node struct {
-	*overlay.Overlay
-	now   time.Duration
-	late  bool            // whether the node is running late
-	spare []*overlay.Peer // the eviction candidates from the last call to Due
-}
-
-func addr(of uint64) wire.Addr { return wire.Addr{Network: "tcp", Address: fmt.Sprint("n", of)} }
-
-// newNode returns node 1 of a stable cluster, with all other members already known.
-func newNode(others ...uint64) *node {
-	cfg := overlay.Config{
-		Addr: addr(1), MaxPeers: 8,
-		Ping: int64(time.Second), Graft: int64(10 * time.Millisecond), Resolve: int64(time.Second), Interval: int64(time.Second),
-	}
-	n := &node{Overlay: overlay.New(cfg, 1, 1, rand.New(rand.NewPCG(1, 1)))}
-	n.at(time.Second)
-	for _, id := range others {
-		n.SetMember(overlay.Member{Node: id, Addr: addr(id), Incarnation: 1})
-	}
-	n.at(time.Minute)
-	return n
-}
-
-func (n *node) at(now time.Duration) {
-	n.now = now
-	n.SetTime(int64(now), n.late)
-}
-
-// link adds an established link.
-func (n *node) link(id uint64, why wire.Reason, isDialed bool) *overlay.Peer {
-	p := &overlay.Peer{Up: true, IsDialed: isDialed, Reason: why, Node: id, Instance: id, Addr: addr(id), UpAt: int64(n.now), NodeAt: int64(n.now)}
-	n.Add(p)
-	n.Admitted()
-	return p
-}
-
-// run advances the time, and returns the dials that the overlay started. They remain pending.
-func (n *node) run(d time.Duration) []*overlay.Dial {
-	var dials []*overlay.Dial
-	for end := n.now + d; n.now < end; {
-		n.at(min(end, max(n.now+1, time.Duration(n.Next()))))
-		if _, spare := n.Due(); len(spare) > 0 {
-			n.spare = spare
-		}
-		for d := range n.NewDials {
-			dials = append(dials, d)
-		}
-	}
-	return dials
-}
-
-// dialed returns the IDs of the nodes that were dialed for the given reason.
-func dialed(dials []*overlay.Dial, why wire.Reason) (ids []uint64) {
-	for _, d := range dials {
-		if d.Reason == why {
-			ids = append(ids, d.Node)
-		}
-	}
-	return ids
-}
-
-// successors returns the members that follow node 1 on the ring, in order.
-func successors(members ...uint64) []uint64 {
-	all := []overlay.Member{{Node: 1}}
-	for _, id := range members {
-		all = append(all, overlay.Member{Node: id})
-	}
-	ring := overlay.NewBase(all).Nodes()
-	at := slices.Index(ring, 1)
-	return append(ring[at+1:], ring[:at]...)
-}
 
 func TestSuccessorInRingIsDialed(t *testing.T) {
 	ring := successors(2, 3, 4, 5, 6)
@@ -363,13 +287,8 @@ func TestLiveMemberEndsFailureBackoff(t *testing.T) {
 
 // In a rolling restart, the other hub of a dial-only node may leave as soon as the first one is back.
 func TestDialOnlyNodeDialsRestartedHubAtOnce(t *testing.T) {
-	cfg := overlay.Config{
-		DialOnly: true, MaxPeers: 8,
-		Ping: int64(time.Second), Graft: int64(10 * time.Millisecond), Resolve: int64(2 * time.Second), Interval: int64(time.Second),
-	}
 	for _, successor := range []uint64{3, 4} { // with the same ID, or with a new one
-		n := &node{Overlay: overlay.New(cfg, 1, 1, rand.New(rand.NewPCG(1, 1)))}
-		n.at(time.Minute)
+		n := newNodeWith(func(c *overlay.Config) { c.DialOnly, c.Addr, c.Resolve = true, wire.Addr{}, int64(2*time.Second) })
 		n.SetMember(overlay.Member{Node: 2, Addr: addr(2), Incarnation: 1, CanBeHub: true})
 		n.link(2, wire.Chord, true)
 		n.PeerLeft(addr(3))
