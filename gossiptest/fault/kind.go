@@ -86,9 +86,18 @@ const (
 	// Add new kinds here, regardless of their group, so that existing kinds keep their numeric values.
 )
 
-// spec defines which fields a kind requires, and the range of Amount.
+// A target is what a kind of fault acts on. The zero value is invalid, so that every kind has to state its target.
+type target uint8
+
+const (
+	onNetwork target = iota + 1 // the network or its links
+	onHosts                     // the nodes, their resolvers or their stores
+)
+
+// spec defines what a kind acts on, which fields it requires, and the range of Amount.
 type spec struct {
 	name     string
+	target   target
 	nodes    bool // Nodes is required
 	to       bool
 	every    bool
@@ -105,42 +114,44 @@ const day = 24 * 60 * 60
 //   - If it uses Amount, add a case to generator.fault in chaos.go.
 //   - If it changes the behavior of a store or resolver call, implement it in internal/sim/simhost/store.go. If it
 //     needs an action when the fault begins or ends, add the action to internal/sim/simhost/faults.go.
-//   - If it is a network fault, implement it in internal/sim/activefaults, which gossiptest.Weather and sim/search
-//     also use. Add it to Kind.OfNetwork, and to the kinds that sim/search allows.
+//   - If it is a network fault, implement its effect in internal/sim/simnet, and apply it in ApplyFaults in
+//     internal/sim/simhost/faults.go, which gossiptest.Weather also uses. For sim/search to support it too, apply it in
+//     Set.Disturb in internal/sim/activefaults instead, and add it to the kinds that sim/search allows.
+//   - If it acts between two sets of nodes, add it to separatesNothing in gossiptest/sim_idle.go.
 //   - Add it to the tests that list every kind. They fail until you do.
 var specs = [...]spec{
-	Partition:     {name: "partition", nodes: true},
-	OneWay:        {name: "oneway", nodes: true, to: true},
-	Flap:          {name: "flap", nodes: true, every: true},
-	Slow:          {name: "slow", nodes: true, min: 1, max: 1000},
-	Loss:          {name: "loss", max: 0.9},
-	Burst:         {name: "burst", max: 0.9},
-	Bandwidth:     {name: "bandwidth", nodes: true, min: 1, max: 1 << 40},
-	Crash:         {name: "crash", nodes: true},
-	Wipe:          {name: "wipe", nodes: true},
-	Restart:       {name: "restart", nodes: true, instant: true},
-	Silence:       {name: "silence", nodes: true},
-	Pause:         {name: "pause", nodes: true},
-	Overload:      {name: "overload", nodes: true, max: 1},
-	Clock:         {name: "clock", nodes: true, min: -day, max: day},
-	Drift:         {name: "drift", nodes: true, min: -0.5, max: 1},
-	Datagrams:     {name: "datagrams", max: 1},
-	Duplicate:     {name: "duplicate", max: 1},
-	Reorder:       {name: "reorder", max: 1},
-	ResolverEmpty: {name: "resolver-empty"},
-	ResolverStale: {name: "resolver-stale"},
-	ResolverSlow:  {name: "resolver-slow", max: day},
-	ResolverError: {name: "resolver-error"},
-	ResolverFlap:  {name: "resolver-flap", every: true},
-	StoreError:    {name: "store-error"},
-	StoreSlow:     {name: "store-slow", max: day},
-	StoreTorn:     {name: "store-torn"},
-	StoreLost:     {name: "store-lost"},
-	HostRate:      {name: "host-rate", nodes: true, min: 1, max: 1 << 40},
-	LinkRate:      {name: "link-rate", nodes: true, min: 1, max: 1 << 40},
-	MTU:           {name: "mtu", nodes: true, min: 1, max: 1 << 30},
-	Firewall:      {name: "firewall", nodes: true},
-	PowerLoss:     {name: "power-loss", nodes: true},
+	Partition:     {name: "partition", target: onNetwork, nodes: true},
+	OneWay:        {name: "oneway", target: onNetwork, nodes: true, to: true},
+	Flap:          {name: "flap", target: onNetwork, nodes: true, every: true},
+	Slow:          {name: "slow", target: onNetwork, nodes: true, min: 1, max: 1000},
+	Loss:          {name: "loss", target: onNetwork, max: 0.9},
+	Burst:         {name: "burst", target: onNetwork, max: 0.9},
+	Bandwidth:     {name: "bandwidth", target: onNetwork, nodes: true, min: 1, max: 1 << 40},
+	Crash:         {name: "crash", target: onHosts, nodes: true},
+	Wipe:          {name: "wipe", target: onHosts, nodes: true},
+	Restart:       {name: "restart", target: onHosts, nodes: true, instant: true},
+	Silence:       {name: "silence", target: onHosts, nodes: true},
+	Pause:         {name: "pause", target: onHosts, nodes: true},
+	Overload:      {name: "overload", target: onHosts, nodes: true, max: 1},
+	Clock:         {name: "clock", target: onHosts, nodes: true, min: -day, max: day},
+	Drift:         {name: "drift", target: onHosts, nodes: true, min: -0.5, max: 1},
+	Datagrams:     {name: "datagrams", target: onNetwork, max: 1},
+	Duplicate:     {name: "duplicate", target: onNetwork, max: 1},
+	Reorder:       {name: "reorder", target: onNetwork, max: 1},
+	ResolverEmpty: {name: "resolver-empty", target: onHosts},
+	ResolverStale: {name: "resolver-stale", target: onHosts},
+	ResolverSlow:  {name: "resolver-slow", target: onHosts, max: day},
+	ResolverError: {name: "resolver-error", target: onHosts},
+	ResolverFlap:  {name: "resolver-flap", target: onHosts, every: true},
+	StoreError:    {name: "store-error", target: onHosts},
+	StoreSlow:     {name: "store-slow", target: onHosts, max: day},
+	StoreTorn:     {name: "store-torn", target: onHosts},
+	StoreLost:     {name: "store-lost", target: onHosts},
+	HostRate:      {name: "host-rate", target: onNetwork, nodes: true, min: 1, max: 1 << 40},
+	LinkRate:      {name: "link-rate", target: onNetwork, nodes: true, min: 1, max: 1 << 40},
+	MTU:           {name: "mtu", target: onNetwork, nodes: true, min: 1, max: 1 << 30},
+	Firewall:      {name: "firewall", target: onNetwork, nodes: true},
+	PowerLoss:     {name: "power-loss", target: onHosts, nodes: true},
 }
 
 // Kinds returns all kinds in numeric order.
@@ -163,9 +174,7 @@ func (k Kind) String() string {
 }
 
 // OfNetwork reports whether k is a network or link fault, as opposed to a node, resolver or store fault.
-func (k Kind) OfNetwork() bool {
-	return k >= Partition && k <= Bandwidth || k >= Datagrams && k <= Reorder || k >= HostRate && k <= Firewall
-}
+func (k Kind) OfNetwork() bool { return k.valid() && specs[k].target == onNetwork }
 
 // MarshalText returns the name of k. It fails if k is not a valid kind.
 func (k Kind) MarshalText() ([]byte, error) {
