@@ -5,7 +5,7 @@
 help: ## list the tasks
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' Makefile | awk -F'|' '{ printf "make %-14s %s\n", $$1, $$2 }'
 
-quick: ## run the linters and the short tests of the changed packages
+quick: ## run the linters, the short tests of the changed packages, and their guards
 	.ci/quick $(BASE)
 
 test: ## run the short tests of the root module, as in the README
