@@ -164,6 +164,24 @@ func TestBackoffFromHubGrowsToAMinute(t *testing.T) {
 	}
 }
 
+// Rule Y3. From the second failure on, a pause that doubles from one second is added to the backoff of rule O8.
+func TestPauseBeforeHubIsDialedAgain(t *testing.T) {
+	n, hubs := dialOnlyNode()
+	n.link(hubs[1], wire.Chord, true)
+	n.link(hubs[2], wire.Chord, true)
+	dials := n.nextDials(time.Second)
+	for i, tt := range []struct{ backoff, pause time.Duration }{{1, 0}, {2, 1}, {4, 2}, {8, 4}, {8, 8}, {8, 16}, {8, 32}, {8, 60}} {
+		n.fail(dials[0])
+		began := n.now
+		for dials = nil; dials == nil && n.now < began+2*time.Minute; dials = n.nextDials(30 * ms) {
+			n.Admitted() // makes the node look at its links
+		}
+		if got := n.now - began - tt.pause*time.Second; !isAbout(got, tt.backoff*time.Second) {
+			t.Fatalf("after failure %d, the node waits %v, want about %d s plus %d s", i+1, n.now-began, tt.backoff, tt.pause)
+		}
+	}
+}
+
 // Rule Y5. The first live member after the dial-only node 100 on the ring that can be a hub is responsible for it.
 func TestFirstHubAfterDialOnlyNode(t *testing.T) {
 	ring := after(100, span(2, 6)...)

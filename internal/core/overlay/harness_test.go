@@ -244,4 +244,4 @@ func after(from uint64, nodes ...uint64) []uint64 {
 func successors(members ...uint64) []uint64 { return after(1, members...) }
 
 // isAbout reports whether got is within the jitter of a backoff, a quarter of want either way, plus the step of a poll.
-func isAbout(got, want time.Duration) bool { return want*3/4 <= got && got <= want*5/4+10*ms }
+func isAbout(got, want time.Duration) bool { return want*3/4 <= got && got <= want*5/4+30*ms }

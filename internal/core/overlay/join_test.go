@@ -91,6 +91,16 @@ func TestNodeJoinsAgain(t *testing.T) {
 	}
 }
 
+// A node without links keeps trying the members, even if its resolvers never return.
+func TestIsolatedNodeKeepsDialingMembers(t *testing.T) {
+	n := newNode(2)
+	n.suspect(2)
+	n.skip(2 * time.Hour) // no other rule dials the member any more
+	if got := len(dialed(n.serve(time.Minute, n.fail), wire.Join)); got < 6 {
+		t.Errorf("the node dials to join %d times in a minute, want at least 6", got)
+	}
+}
+
 // Rule O10.
 func TestJoinFollowsFirstUsableTarget(t *testing.T) {
 	n := withSeeds(1)

@@ -69,6 +69,22 @@ func TestDialsWaitForNewMembers(t *testing.T) {
 	}
 }
 
+// Rule O2. The node also waits for a burst of members that arrives later in its life.
+func TestDialsWaitForLaterMembers(t *testing.T) {
+	n := newNode(2)
+	n.Joined(n.link(2, wire.Join, true))
+	n.run(100 * ms)
+	for _, id := range span(3, 6) {
+		n.add(id)
+		if dials := n.run(20 * ms); dials != nil {
+			t.Fatalf("the node starts %d dials within 2 L of node %d, want none", len(dials), id)
+		}
+	}
+	if n.run(20*ms) == nil {
+		t.Error("the node starts no dial within 4 L of the last member")
+	}
+}
+
 // A node reacts to these events within a few times L, and does not wait for its periodic maintenance.
 func TestRingIsRepairedPromptly(t *testing.T) {
 	ring := successors(span(2, 12)...)
@@ -248,7 +264,7 @@ func TestLimitOnOutgoingLinks(t *testing.T) {
 		{name: "random link at the limit", links: 3, age: time.Minute, why: wire.Chord},
 		{name: "ring link that can replace another", links: 3, age: 5 * time.Second, why: wire.Ring, want: true},
 		{name: "healing link that can replace another", links: 3, age: time.Minute, why: wire.Heal, want: true},
-		{name: "ring link among new links", links: 3, age: 4 * time.Second, why: wire.Ring},
+		{name: "ring link among new links", links: 3, age: 5*time.Second - 1, why: wire.Ring},
 		{name: "probe at the limit", links: 3, why: wire.Probe, want: true},
 		{name: "second dial at the limit", links: 3, dials: 1, why: wire.Probe},
 	} {

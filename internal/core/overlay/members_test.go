@@ -84,6 +84,26 @@ func TestBaseIsNotModified(t *testing.T) {
 	}
 }
 
+// A node that has lost a link waits for its liveness dial before it sweeps the member. Other nodes of the Base have no reason to.
+func TestLostLinkIsNotSharedThroughBase(t *testing.T) {
+	ring := successors(2, 3)
+	base := overlay.NewBase([]overlay.Member{member(2), member(3)})
+	for _, hasLostLink := range []bool{true, false} {
+		n := newNode()
+		n.Begin(base)
+		n.skip(time.Minute)
+		n.Joined(n.link(ring[1], wire.Join, true))
+		n.Block(addr(ring[0]), 0) // prevents the dial for the ring
+		if hasLostLink {
+			n.unlink(n.link(ring[0], wire.Ring, true))
+		}
+		n.run(time.Second)
+		if got := n.Swept(); (got == nil) != hasLostLink {
+			t.Errorf("with a lost link: %t, the node sweeps %v", hasLostLink, got)
+		}
+	}
+}
+
 // A member is suspected until it refutes the suspicion, and counts as having been suspected until it restarts.
 func TestStatesOfMember(t *testing.T) {
 	n := newNode(2, 3)
