@@ -114,14 +114,14 @@ func TestDialOnlyNodeFallsBack(t *testing.T) {
 		}
 		pending = append(pending, dials...)
 	}
-	if got := n.run(10 * time.Second); got != nil {
-		t.Errorf("the node dials %d random members while three dials are pending, want none", len(got))
+	n.run(time.Second)
+	n.fail(pending[0])
+	if got := n.run(300 * ms); got != nil {
+		t.Errorf("the node dials %d random members while two dials are pending, want none", len(got))
 	}
-	for _, d := range pending {
-		n.fail(d)
-	}
+	n.fail(pending[1])
 	if got := dialed(n.nextDials(100*ms), wire.Chord); len(got) != 1 || !slices.Contains(hubs[2:9], got[0]) || got[0] == hubs[5] {
-		t.Errorf("after the failures, the node dials %v, want one member that it has not tried", got)
+		t.Errorf("after two failures, the node dials %v, want one member that it has not tried", got)
 	}
 }
 

@@ -131,6 +131,47 @@ func TestKnownNearMemberIsDialed(t *testing.T) {
 	}
 }
 
+// Rule O17. A node that is short of links, and has its two far ones, chooses about half of the new links among the members that it
+// knows to be near.
+func TestNewLinksPreferNearMembers(t *testing.T) {
+	for _, tt := range []struct {
+		links    []time.Duration
+		low, top int
+	}{{links: []time.Duration{40, 1, 1}}, {links: []time.Duration{40, 40, 1}, low: 25, top: 75}} {
+		n, ring := withDistances(tt.links...)
+		for i, latency := range []time.Duration{ms, 0, 40 * ms} {
+			p := peer(ring[7+i])
+			p.Latency = int64(latency)
+			n.Answered(&overlay.Dial{Addr: p.Addr, Reason: wire.Chord, At: int64(n.now)}, p, true)
+		}
+		var near []uint64
+		for range 100 {
+			for _, d := range n.nextDials(2 * time.Second) {
+				n.End(d)
+				if d.Reason == wire.Near {
+					near = append(near, d.Node)
+				}
+			}
+		}
+		if len(near) < tt.low || len(near) > tt.top || slices.ContainsFunc(near, func(id uint64) bool { return id != ring[7] }) {
+			t.Errorf("with links of %d ms, the near ones among 100 dials go to %v, want %d to %d to node %d", tt.links, near, tt.low, tt.top, ring[7])
+		}
+	}
+}
+
+// Rules O1 and O17. Closing an outgoing link frees no slot for an incoming one.
+func TestNearLinkNeedsSlot(t *testing.T) {
+	for leaves, want := range map[int]wire.Verdict{7: wire.Admitted, 8: wire.Refused} {
+		n, _ := withDistances(40, 40, 40, 1)
+		for range leaves {
+			n.linkLeaf()
+		}
+		if got, _, _ := n.DecideAdmission(peer(100), wire.Near); got != want {
+			t.Errorf("with %d of 8 slots in use, DecideAdmission = %v, want %v", leaves, got, want)
+		}
+	}
+}
+
 // Rule O17. The target degree is 4.
 func TestLinkThatNearLinkReplaces(t *testing.T) {
 	for _, tt := range []struct {

@@ -34,6 +34,11 @@ func TestWhomNodeDialsToJoin(t *testing.T) {
 			n.Block(addr(50), 0)
 		}},
 		{name: "nobody if the seed has joined here", setUp: func(n *node) { n.link(50, wire.Join, false) }, wantJoined: true},
+		{name: "another seed if this node and the first seed are leaves", want: addrs(51), setUp: func(n *node) {
+			n.Resolved(addrs(50, 51))
+			n.SetSelf(0)
+			n.linkLeaf().Addr = addr(50)
+		}},
 		{name: "nobody if the seed leads to a peer", wantJoined: true, setUp: func(n *node) {
 			n.refuse(n.dial(50, wire.Probe), peer(2), wire.Busy)
 			n.link(2, wire.Join, false)

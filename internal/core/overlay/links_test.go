@@ -249,6 +249,19 @@ func TestRingLinkBeyondSuccessorIsShedOnceObsolete(t *testing.T) {
 	}
 }
 
+// Rule O7. Each ring has its own neighbors, which are live members.
+func TestLinksToNeighborsAreNotShed(t *testing.T) {
+	n, ring := inZones("bbbabababbb")
+	for _, id := range ring[1:] {
+		n.link(id, wire.Chord, false)
+	}
+	n.suspect(ring[0])
+	n.run(10 * time.Second)
+	if got, want := idsOf(n.spare), []uint64{ring[2], ring[4], ring[5], ring[6], ring[8], ring[9]}; !slices.Equal(got, want) {
+		t.Errorf("the links to %v are surplus, want %v of the ring %v", got, want, ring)
+	}
+}
+
 // Rule O1. MaxPeers is 3, and limits the outgoing links together with the pending dials.
 func TestLimitOnOutgoingLinks(t *testing.T) {
 	ring := successors(span(2, 12)...)
@@ -328,6 +341,7 @@ func TestDialsToSuspectedMember(t *testing.T) {
 		{name: "after half an hour", members: 5, setUp: func(n *node, _ uint64) { n.skip(30 * time.Minute) }, low: 30, top: 110},
 		{name: "after an hour", members: 5, setUp: func(n *node, _ uint64) { n.skip(time.Hour) }},
 		{name: "blocked by a pending dial", members: 5, setUp: func(n *node, lost uint64) { n.dial(lost, wire.Heal) }},
+		{name: "address of a peer", members: 5, setUp: func(n *node, lost uint64) { n.link(200, wire.Join, true).To = addr(lost) }},
 		{name: "address of a live member", members: 5, setUp: func(n *node, lost uint64) {
 			n.SetMember(overlay.Member{Node: 200, Addr: addr(lost), Incarnation: 1})
 		}},
@@ -351,6 +365,17 @@ func TestDialsToSuspectedMember(t *testing.T) {
 		if len(got) < tt.low || len(got) > tt.top || slices.ContainsFunc(got, func(id uint64) bool { return id != ring[2] }) {
 			t.Errorf("%s: the node dials %v to heal a partition, want only node %d, %d to %d times", tt.name, got, ring[2], tt.low, tt.top)
 		}
+	}
+}
+
+// Rule O11 does not override a backoff.
+func TestBlockedSuspectedMemberIsNotDialed(t *testing.T) {
+	n := joinedNode()
+	n.add(4)
+	n.suspect(4)
+	n.Block(addr(4), 4)
+	if during, later := len(n.run(8*time.Second-1)), len(n.run(2*time.Second)); during != 0 || later != 1 {
+		t.Errorf("%d dials during the backoff and %d after it, want 0 and 1", during, later)
 	}
 }
 

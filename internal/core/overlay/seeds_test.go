@@ -292,6 +292,8 @@ func TestOutcomesOfSeeds(t *testing.T) {
 			n.add(2)
 			respond(n, 2, 2, 50)
 		}},
+		{name: "no seeds", setUp: func(n *node) { n.Resolved(nil) }, tried: true, unreachable: true},
+		{name: "none dialed by a node without an ID", setUp: func(n *node) { n.SetSelf(0) }},
 		{name: "one leads to this node", setUp: func(n *node) { respond(n, 1, 50) }},
 		{name: "both lead to this node", setUp: func(n *node) { respond(n, 1, 2, 50) }, self: true},
 	} {

@@ -132,6 +132,18 @@ func TestSweepSpeedsUp(t *testing.T) {
 	}
 }
 
+// Rule F7. After a failure, the sweep does not wait for a new member to settle.
+func TestSweepIncludesNewMember(t *testing.T) {
+	n, ring := withGap(3)
+	n.Remove(ring[2])
+	n.add(ring[2])
+	n.suspect(ring[:2]...)
+	n.run(100 * ms)
+	if got := n.Swept(); !slices.Equal(got, ring[2:3]) {
+		t.Errorf("the node sweeps %v, want %v", got, ring[2:3])
+	}
+}
+
 // Rules F7 and F8. The successor is new, and the node does not dial it for the ring, as when another process has its address.
 func TestTimeOfSweeps(t *testing.T) {
 	for _, tt := range []struct {

@@ -278,12 +278,13 @@ func TestRootOfOrigin(t *testing.T) {
 		}
 		root := n.RootOf(100, tt.contact)
 		live := slices.DeleteFunc(ring, func(id uint64) bool { return id == tt.suspected })
-		gateway := after(tt.wantStart, live...)[0]
+		want := after(tt.wantStart, live...)[:1]
 		if slices.Contains(live, tt.wantStart) {
-			gateway = tt.wantStart
+			want[0] = tt.wantStart
 		}
-		if got := n.IsGateway(n.link(gateway, wire.Chord, false), root); !got || root.IsCertain != tt.wantCertain {
-			t.Errorf("%s: the walk starts at node %d: %t, and IsCertain = %t; want true and %t", tt.name, tt.wantStart, got, root.IsCertain, tt.wantCertain)
+		gateways := slices.DeleteFunc(live, func(id uint64) bool { return !n.IsGateway(peer(id), root) })
+		if !slices.Equal(gateways, want) || root.IsCertain != tt.wantCertain {
+			t.Errorf("%s: the gateways are %v, and IsCertain = %t; want %v and %t", tt.name, gateways, root.IsCertain, want, tt.wantCertain)
 		}
 	}
 }
