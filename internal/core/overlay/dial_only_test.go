@@ -189,7 +189,8 @@ func TestFirstHubAfterDialOnlyNode(t *testing.T) {
 		n := newNode()
 		n.SetSelf(self)
 		for j, id := range ring {
-			if m := member(id); id != self {
+			if id != self {
+				m := member(id)
 				m.IsLost, m.CanBeHub = j == 0, j != 1
 				n.SetMember(m)
 			}

@@ -340,7 +340,7 @@ func TestDialsToSuspectedMember(t *testing.T) {
 		{name: "a tenth of the rate in a cluster of 120", members: 121, low: 15, top: 75},
 		{name: "after half an hour", members: 5, setUp: func(n *node, _ uint64) { n.skip(30 * time.Minute) }, low: 30, top: 110},
 		{name: "after an hour", members: 5, setUp: func(n *node, _ uint64) { n.skip(time.Hour) }},
-		{name: "blocked by a pending dial", members: 5, setUp: func(n *node, lost uint64) { n.dial(lost, wire.Heal) }},
+		{name: "pending dial", members: 5, setUp: func(n *node, lost uint64) { n.dial(lost, wire.Heal) }},
 		{name: "address of a peer", members: 5, setUp: func(n *node, lost uint64) { n.link(200, wire.Join, true).To = addr(lost) }},
 		{name: "address of a live member", members: 5, setUp: func(n *node, lost uint64) {
 			n.SetMember(overlay.Member{Node: 200, Addr: addr(lost), Incarnation: 1})

@@ -95,7 +95,8 @@ func TestRingOfNearbyZones(t *testing.T) {
 			n.measure(n.link(ring[i], wire.Ring, true), ms)
 		}
 		dials := n.serve(10*time.Second, func(d *overlay.Dial) {
-			if p := peer(d.Node); d.Reason == wire.Probe {
+			if d.Reason == wire.Probe {
+				p := peer(d.Node)
 				p.Latency = int64(latency)
 				n.refuse(d, p, wire.Busy)
 				n.started()
