@@ -117,7 +117,7 @@ const day = 24 * 60 * 60
 //   - If it is a network fault, implement its effect in internal/sim/simnet, and apply it in ApplyFaults in
 //     internal/sim/simhost/faults.go, which gossiptest.Weather also uses. For sim/search to support it too, apply it in
 //     Set.Disturb in internal/sim/activefaults instead, and add it to the kinds that sim/search allows.
-//   - If it acts between two sets of nodes, add it to separatesNothing in gossiptest/sim_idle.go.
+//   - If it acts between two sets of nodes, or ignores Nodes, add it to the lists in gossiptest/sim_fault_mistakes.go.
 //   - Add it to the tests that list every kind. They fail until you do.
 var specs = [...]spec{
 	Partition:     {name: "partition", target: onNetwork, nodes: true},
