@@ -97,19 +97,21 @@ func (s *Sim) idleSteps() (list []warning) {
 		add("an invariant was checked at only one instant", "%v%q was added at %v, when the test returned; "+
 			"Always and Never cover only the time that passes after the call", site.key, site.what, end)
 	}
-	if s.views.wereCompared.Load() && !s.views.hadContents.Load() {
-		add("Converged compared only empty views", "they are equal even if the hosts have exchanged nothing; "+
-			"if they should have contents, check the view function, and that the writes precede the call")
+	if place := s.views.place.Load(); place != nil && !s.views.hadContents.Load() {
+		add("Converged compared only empty views", "%sif they should have contents, check the view function, and that the writes "+
+			"precede the call; if they should be empty, let the function return their length", *place)
 	}
 	return list
 }
 
 // A viewLog records what the calls of Converged in a run have seen. One view with contents is enough, because a test may go on
 // to delete them. It is safe for concurrent use.
-type viewLog struct{ wereCompared, hadContents atomic.Bool }
+type viewLog struct {
+	place       atomic.Pointer[string] // of the last call that has succeeded, or nil
+	hadContents atomic.Bool
+}
 
 func (l *viewLog) note(view any) {
-	l.wereCompared.Store(true)
 	if !l.hadContents.Load() && !isEmpty(reflect.Indirect(reflect.ValueOf(view))) {
 		l.hadContents.Store(true)
 	}

@@ -70,7 +70,7 @@ func TestConvergenceOfEmptyViews(t *testing.T) {
 		Orders []string
 		Total  int
 	}
-	const want = "only empty views in 2 of 2 runs"
+	const want = `only empty views in 2 of 2 runs.*misuse_checks_test.go:\d+: `
 	checkUsages(t, bothModes, []usage{
 		{"slice", advisory, want, afterWrite(false, func(g *gossip.Gossip) any { return misspelled(g) })},
 		{"map", advisory, want, afterWrite(false, func(g *gossip.Gossip) any { return maps.Collect(g.Infos("orders:")) })},
