@@ -25,13 +25,29 @@ type resident struct {
 	hasView bool   // whether the node is a grapevine.Node, whose member list follows its replica with a delay
 }
 
-// residents returns the nodes that have been started on network, sorted by address.
-func residents(network *Network) (all []*resident) {
-	for _, r := range nethook.Of(network).Nodes.Range {
+// A storeKey identifies the store that a node takes over from one that has stopped.
+type storeKey struct{ dir, name string }
+
+// residents returns the nodes that are running on network, sorted by address. It forgets those that have stopped, apart from their
+// stores, so that a start does not get slower with each restart.
+func residents(network *Network) (running []*resident) {
+	shared := nethook.Of(network)
+	var all []*resident
+	for _, r := range shared.Nodes.Range {
 		all = append(all, r.(*resident))
 	}
 	slices.SortFunc(all, func(a, b *resident) int { return cmp.Compare(a.addr.String(), b.addr.String()) })
-	return all
+	for _, r := range all {
+		if !isDone(r.g.Done()) {
+			running = append(running, r)
+			continue
+		}
+		if r.dir != "" && r.cfg.Name != "" {
+			shared.Stores.Store(storeKey{r.dir, r.cfg.Name}, r.cfg.Store)
+		}
+		shared.Nodes.Delete(r.addr)
+	}
+	return running
 }
 
 // networkResolver marks the resolver of a network, so that it can be recognized after the test has modified a Config.
@@ -50,6 +66,11 @@ const (
 func introduce(t testing.TB, network *Network, r *resident) {
 	t.Helper()
 	nethook.Of(network).Nodes.Store(r.addr, r)
+	if r.hasView {
+		nethook.Of(network).HadStartNode.Store(true)
+	} else {
+		nethook.Of(network).HadNewNode.Store(true)
+	}
 	ctx, cancel := goroutines.WithTimeout(context.Background(), introduceTimeout)
 	defer cancel()
 	_ = r.g.Sync(ctx) // lets r publish its descriptor; if r has stopped instead, the test's cleanup reports that
@@ -70,7 +91,7 @@ func introduce(t testing.TB, network *Network, r *resident) {
 // cluster returns r and the nodes that gossip from r can reach now.
 func (r *resident) cluster(network *Network) []*resident {
 	found := []*resident{r}
-	rest := slices.DeleteFunc(residents(network), func(other *resident) bool { return other == r || isDone(other.g.Done()) })
+	rest := slices.DeleteFunc(residents(network), func(other *resident) bool { return other == r })
 	for i := 0; i < len(found); i++ {
 		from := found[i]
 		peers := slices.Concat(from.g.Incoming(), from.g.Outgoing())

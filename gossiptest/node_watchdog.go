@@ -59,10 +59,11 @@ func (w *clockWatchdog) stop() {
 	if w.timer != nil {
 		w.timer.Stop()
 	}
-	if w.isOnPatrol {
+	isOnPatrol := w.isOnPatrol
+	w.mu.Unlock()
+	if isOnPatrol {
 		sharedPatrol.leave(w)
 	}
-	w.mu.Unlock()
 	w.running.Wait()
 }
 
@@ -125,6 +126,10 @@ type patrol struct {
 	mu        sync.Mutex                // guards the following fields
 	watchdogs map[string]*clockWatchdog // by the goroutine of the test
 	timer     *time.Timer               // nil unless an inspection is scheduled or in progress
+	inspected chan struct{}             // closed when that inspection ends
+
+	// watch lasts for as long as there are watchdogs, because it needs two laps to recognize a goroutine that stays in a system call.
+	watch *goroutines.Stopwatch
 }
 
 // sharedPatrol is a package variable because the stacks belong to the process.
@@ -139,27 +144,32 @@ func patrolPeriod(n int) time.Duration {
 func (p *patrol) join(w *clockWatchdog) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.watchdogs == nil {
-		p.watchdogs = make(map[string]*clockWatchdog)
+	if len(p.watchdogs) == 0 {
+		p.watchdogs, p.watch = make(map[string]*clockWatchdog), goroutines.NewStopwatch()
 	}
 	p.watchdogs[w.audit.goroutine] = w
 	p.schedule()
 }
 
+// leave removes w. If that was the last watchdog, leave returns once the patrol has no goroutine.
 func (p *patrol) leave(w *clockWatchdog) {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	delete(p.watchdogs, w.audit.goroutine)
-	// If it is too late to stop the timer, its inspection clears the field.
-	if len(p.watchdogs) == 0 && p.timer != nil && p.timer.Stop() {
-		p.timer = nil
+	isLast, inspected := len(p.watchdogs) == 0 && p.timer != nil, p.inspected
+	if isLast && p.timer.Stop() {
+		p.endInspection()
+	}
+	p.mu.Unlock()
+	if isLast {
+		<-inspected
 	}
 }
 
 // schedule sets the timer if it is needed. p.mu must be held.
 func (p *patrol) schedule() {
 	if p.timer == nil && len(p.watchdogs) > 0 {
-		watch, period := goroutines.NewStopwatch(), patrolPeriod(runtime.NumGoroutine())
+		watch, period := p.watch, patrolPeriod(runtime.NumGoroutine())
+		p.inspected = make(chan struct{})
 		p.timer = time.AfterFunc(period, func() { p.inspect(watch.Lap(period, nil)) })
 	}
 }
@@ -177,8 +187,14 @@ func (p *patrol) inspect(lap time.Duration, stacks []string) {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.timer = nil
+	p.endInspection()
 	p.schedule()
+}
+
+// endInspection records that the inspection is over or canceled. p.mu must be held.
+func (p *patrol) endInspection() {
+	p.timer = nil
+	close(p.inspected)
 }
 
 // A blockedCall is a call into the library in which a goroutine is blocked.

@@ -29,7 +29,7 @@ func faultMistakes(scheduled, imposed fault.Schedule, nodes int) (list []warning
 		case separatesNothing(f, nodes):
 			add(f, "separated no nodes", "it has only one side, the nodes %v; if it should have an effect, leave some nodes on the other side", f.Nodes)
 		case ignoresNodes(f, nodes):
-			add(f, "ignored its Nodes and To", "%v affected every link; to affect only some links, use Rule, or a fault such as OneWay or LinkRate", f)
+			add(f, "ignored its Nodes and To", "%v affected every link in both directions; to affect only some links, use Rule, or a fault such as OneWay or LinkRate", f)
 		case ignoresTo(f, nodes):
 			add(f, "ignored its To", "%v; only OneWay, LinkRate and MTU use that field", f)
 		}
@@ -63,18 +63,11 @@ func separatesNothing(f fault.Fault, nodes int) bool {
 	return usesTo(f.Kind) && len(f.To) > 0 && distinct(f.Nodes, f.To) == 1
 }
 
-// ignoresNodes reports whether f affects every link, although its fields describe only some links. One list describes the links
-// of its nodes, and two lists describe those between them.
+// ignoresNodes reports whether f affects every link in both directions, although its fields appear to spare some.
 func ignoresNodes(f fault.Fault, nodes int) bool {
-	listed := distinct(f.Nodes, f.To)
-	switch {
-	case !affectsEveryLink(f.Kind) || listed == 0:
-		return false
-	case len(f.Nodes) == 0 || len(f.To) == 0:
-		return nodes-listed >= 2
-	}
-	onlyInNodes, onlyInTo := listed-distinct(f.To), listed-distinct(f.Nodes)
-	return listed < nodes || onlyInNodes >= 2 || onlyInTo >= 2
+	isPartial := func(list []int) bool { return len(list) > 0 && distinct(list) < nodes }
+	isOnlyLink := nodes == 2 && len(f.To) == 0
+	return affectsEveryLink(f.Kind) && (isPartial(f.Nodes) || isPartial(f.To)) && !isOnlyLink
 }
 
 // ignoresTo reports whether f has no use for the nodes in To. That makes no difference if To lists all other nodes.

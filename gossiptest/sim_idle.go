@@ -1,7 +1,7 @@
 package gossiptest
 
-// This file detects scheduled functions and checks that have done nothing, whatever the code under test is. It takes no lock and
-// creates no map during a run, because either would change the schedule of a seed under the runtime overlay.
+// This file detects scheduled functions and checks that have done nothing, whatever the code under test is. It takes no lock
+// during a run, because that would change the schedule of a seed under the runtime overlay.
 
 import (
 	"fmt"
@@ -117,12 +117,19 @@ func (l *viewLog) note(view any) {
 	}
 }
 
-// isEmpty reports whether v is a map, slice or string without elements, or a struct that has such a field and otherwise
-// only zero values. A bare number, boolean or nil does not count, because zero is often the value that a test waits for.
+// isEmpty reports whether v is a map, slice or string without elements, a []any of such values, or a struct that has such a field
+// and otherwise only zero values. A bare number, boolean or nil does not count, because zero is often the value that a test waits for.
 func isEmpty(v reflect.Value) bool {
 	switch v.Kind() {
-	case reflect.Map, reflect.Slice, reflect.String:
+	case reflect.Map, reflect.String:
 		return v.Len() == 0
+	case reflect.Slice:
+		for _, element := range v.Seq2() {
+			if element.Kind() != reflect.Interface || !isEmpty(element.Elem()) {
+				return false
+			}
+		}
+		return true
 	case reflect.Struct:
 		hasEmpty := false
 		for i := range v.NumField() {

@@ -28,10 +28,11 @@ func (s *Sim) unreachedFaults(used []simhost.Usage) (list []warning) {
 	}
 	hasDirs := s.losses != nil // a power loss loses no other data
 	if s.coverage.hasPoweredOff && hasDirs {
-		list = append(list, warning{what: "Cluster.PowerOff lost no data", detail: powerLossAdvice, isCertain: true})
+		list = append(list, warning{what: "Cluster.PowerOff lost no data", detail: powerLossAdvice})
 	}
 
-	asked := slices.Concat(s.coverage.chosen, s.coverage.imposed)
+	hasOneSide := func(f fault.Fault) bool { return separatesNothing(f, len(used)) } // such a partition has its own warning
+	asked := slices.Concat(s.coverage.chosen, slices.DeleteFunc(slices.Clone(s.coverage.imposed), hasOneSide))
 	for _, k := range fault.Kinds() {
 		isKind := func(f fault.Fault) bool { return f.Kind == k }
 		isAsked := slices.ContainsFunc(asked, isKind)
@@ -54,7 +55,7 @@ func (s *Sim) unreachedFaults(used []simhost.Usage) (list []warning) {
 			}
 		}
 		if why != "" {
-			list = append(list, warning{what: unreachedTitle(k), detail: why, advisory: !isBinding, isCertain: isBinding && k == fault.PowerLoss})
+			list = append(list, warning{what: unreachedTitle(k), detail: why, advisory: !isBinding})
 		}
 	}
 	return list

@@ -27,6 +27,7 @@ type endpoint struct {
 	incoming sync.Cond
 	closed   bool
 	silent   bool
+	isUsed   bool // whether it has dialed, waited for a link, or been given a Name
 }
 
 var (
@@ -104,7 +105,7 @@ func (ep *endpoint) startDial(ctx context.Context, to transport.Addr) (*dial, er
 	case to.Network() != networkName:
 		return nil, fmt.Errorf("network %q is not %q", to.Network(), networkName)
 	}
-	n.inUse[to] = true
+	n.inUse[to], ep.isUsed = true, true
 	d := &dial{endpoint: ep, to: to, done: make(chan struct{})}
 	ep.dials = append(ep.dials, d)
 	n.post(&packet{route: route{ep.addr, to}, sender: ep, dial: d, arrive: func() { n.dialArrived(d) }})
@@ -121,6 +122,7 @@ func (d *dial) finish(err error) {
 func (ep *endpoint) Accept() (transport.Link, error) {
 	ep.network.mu.Lock()
 	defer ep.network.mu.Unlock()
+	ep.isUsed = true
 	for len(ep.backlog) == 0 && !ep.closed {
 		ep.incoming.Wait()
 	}

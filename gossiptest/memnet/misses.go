@@ -21,10 +21,17 @@ type misses struct {
 	// it is dialed, because the dials then block instead of being refused.
 	inUse map[transport.Addr]bool
 
-	mentioned map[string]map[transport.Addr]bool // the addresses that have been passed to each method
-	early     []earlyFault
-	idleCuts  []cut
-	escapes   map[string]nethook.Warning // the first warning of each kind about a node that a fault of an address has missed
+	mentioned  map[role]map[transport.Addr]bool // the addresses that have been passed in each role
+	partitions int                              // the number of calls to Partition
+	early      []earlyFault
+	idleCuts   []cut
+	escapes    map[string]nethook.Warning // the first warning of each kind about a node that a fault of an address has missed
+}
+
+// A role is a place in the arguments of a method.
+type role struct {
+	method string
+	n      int // the position of the argument or, for Partition, the number of the call
 }
 
 // An earlyFault is a call of Crash or Silence for an address that referred to nothing. It does not apply to a node that starts later.
@@ -36,15 +43,16 @@ type earlyFault struct {
 // A cut is a call of Partition or OneWay.
 type cut struct {
 	method, remedy string
+	addrs          []transport.Addr
 	isEffective    func() bool // whether the cut blocks a route between two addresses that have been in use
 }
 
-func (n *Network) noteMention(method string, addr transport.Addr) {
-	if n.mentioned[method] == nil {
-		n.mentioned[method] = make(map[transport.Addr]bool)
+func (n *Network) noteMention(r role, addr transport.Addr) {
+	if n.mentioned[r] == nil {
+		n.mentioned[r] = make(map[transport.Addr]bool)
 	}
-	n.mentioned[method][addr] = true
-	n.noteAmbiguity(method, addr)
+	n.mentioned[r][addr] = true
+	n.noteAmbiguity(r.method, addr)
 }
 
 func (n *Network) noteCut(c cut) {
@@ -175,17 +183,19 @@ func (n *Network) takeWarnings() (list []nethook.Warning) {
 // idleFault describes a fault that has not reached the nodes, or returns "". It gives only the first reason that it finds,
 // because each reason can explain those that follow.
 func (n *Network) idleFault() string {
-	methods := slices.Sorted(maps.Keys(n.mentioned))
-	if len(methods) > 0 && n.stats.Dials == 0 && nethook.Of(n).OtherTransports.Load() > 1 {
+	roles := slices.SortedFunc(maps.Keys(n.mentioned), func(a, b role) int { return cmp.Or(cmp.Compare(a.method, b.method), a.n-b.n) })
+	if len(roles) > 0 && n.stats.Dials == 0 && nethook.Of(n).OtherTransports.Load() > 1 {
 		return fmt.Sprintf("Network.%s affected no link, because the nodes use transports of their own, and none has dialed on the network; "+
-			"to inject faults into those transports, pass them to gossiptest.Wrap", methods[0])
+			"to inject faults into those transports, pass them to gossiptest.Wrap", roles[0].method)
 	}
-	for _, method := range methods {
-		if text := n.unknownAddress(method); text != "" {
+	used := slices.DeleteFunc(slices.Collect(maps.Values(n.endpoints)), func(ep *endpoint) bool { return !ep.isUsed })
+	for _, r := range roles {
+		if text := n.unknownAddress(r, used); text != "" {
 			return text
 		}
 	}
-	i := slices.IndexFunc(n.idleCuts, func(c cut) bool { return !c.isEffective() })
+	isUnknown := func(addr transport.Addr) bool { return !n.isKnown(addr) }
+	i := slices.IndexFunc(n.idleCuts, func(c cut) bool { return !c.isEffective() && !slices.ContainsFunc(c.addrs, isUnknown) })
 	if i < 0 {
 		return ""
 	}
@@ -196,10 +206,10 @@ func (n *Network) idleFault() string {
 	return fmt.Sprintf("Network.%s separated no nodes; if it should, %s", n.idleCuts[i].method, remedy)
 }
 
-// unknownAddress describes an address that was passed to method, and is probably misspelled. It returns "" if the calls of the
-// method have mentioned every endpoint, as do those of a helper that describes more nodes than one test starts.
-func (n *Network) unknownAddress(method string) string {
-	mentioned := n.mentioned[method]
+// unknownAddress describes an address that was passed in role r, and is probably misspelled. It returns "" if all the given
+// endpoints have been passed in that role too, as by a helper that describes more nodes than one test starts.
+func (n *Network) unknownAddress(r role, endpoints []*endpoint) string {
+	mentioned := n.mentioned[r]
 	var unknown, others []string
 	for addr := range mentioned {
 		if !n.isKnown(addr) {
@@ -209,9 +219,9 @@ func (n *Network) unknownAddress(method string) string {
 	if len(unknown) == 0 {
 		return ""
 	}
-	for addr := range n.endpoints {
-		if alias := n.aliasOf(addr); !mentioned[addr] && !mentioned[alias] {
-			others = append(others, fmt.Sprintf("%q", addr), fmt.Sprintf("%q", alias))
+	for _, ep := range endpoints {
+		if alias := n.aliasOf(ep.addr); !mentioned[ep.addr] && !mentioned[alias] {
+			others = append(others, fmt.Sprintf("%q", ep.addr), fmt.Sprintf("%q", alias))
 		}
 	}
 	if len(others) == 0 {
@@ -223,5 +233,5 @@ func (n *Network) unknownAddress(method string) string {
 		others = append(others[:shown], "...")
 	}
 	return fmt.Sprintf("Network.%s was called for %q, but no node has had that address or Name; if it is misspelled, use one of %s",
-		method, slices.Min(unknown), strings.Join(others, ", "))
+		r.method, slices.Min(unknown), strings.Join(others, ", "))
 }

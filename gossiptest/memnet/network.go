@@ -143,7 +143,7 @@ func New(clk clock.Clock, opts *Options) *Network {
 		named:     make(map[transport.Addr][]*endpoint),
 		misses: misses{
 			inUse:     make(map[transport.Addr]bool),
-			mentioned: make(map[string]map[transport.Addr]bool),
+			mentioned: make(map[role]map[transport.Addr]bool),
 			escapes:   make(map[string]nethook.Warning),
 		},
 	}
@@ -209,7 +209,7 @@ func (n *Network) SetLink(from, to transport.Addr, opts LinkOptions) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lastLink++
-	n.links[route{n.target("SetLink", from), n.target("SetLink", to)}] = linkSetting{opts, n.lastLink}
+	n.links[route{n.target(role{"SetLink", 0}, from), n.target(role{"SetLink", 1}, to)}] = linkSetting{opts, n.lastLink}
 }
 
 // latencyOf returns the one-way latency of route p. n.mu must be held.
@@ -260,15 +260,16 @@ func (n *Network) Partition(groups ...[]transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.groups = make(partition)
+	n.partitions++
 	for i, group := range groups {
 		for _, addr := range group {
-			addr = n.target("Partition", addr)
+			addr = n.target(role{"Partition", n.partitions}, addr)
 			n.groups[addr] = append(n.groups[addr], i)
 		}
 	}
 	if groups := n.groups; len(groups) > 0 {
 		n.noteCut(cut{"Partition", "list only the nodes of one side, or pass one group for each side",
-			func() bool { return n.hasTwoSides(groups) }})
+			slices.Collect(maps.Keys(groups)), func() bool { return n.hasTwoSides(groups) }})
 	}
 	n.release()
 }
@@ -278,9 +279,9 @@ func (n *Network) Partition(groups ...[]transport.Addr) {
 func (n *Network) OneWay(from, to transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	key := route{n.target("OneWay", from), n.target("OneWay", to)}
+	key := route{n.target(role{"OneWay", 0}, from), n.target(role{"OneWay", 1}, to)}
 	n.oneWay[key] = true
-	n.noteCut(cut{"OneWay", "pass two different nodes", func() bool { return n.blocksAnyRoute(key) }})
+	n.noteCut(cut{"OneWay", "pass two different nodes", []transport.Addr{key.from, key.to}, func() bool { return n.blocksAnyRoute(key) }})
 }
 
 // Heal removes the partition and all one-way cuts, and sends the traffic that they held back in its original order.

@@ -23,7 +23,7 @@ func (ep *endpoint) RecordName(name simhook.NodeName) {
 	} else {
 		delete(n.named, ep.alias)
 	}
-	ep.alias = alias
+	ep.alias, ep.isUsed = alias, true
 	earlier := n.named[alias]
 	if len(earlier) > 0 {
 		n.noteRestart(earlier[len(earlier)-1], ep)
@@ -61,11 +61,11 @@ func (n *Network) groupsOf(groups partition, addr transport.Addr) []int {
 	return slices.Concat(groups[addr], groups[alias])
 }
 
-// target returns the address under which the named method records a lasting fault at addr. It replaces the network name,
+// target returns the address under which a method records a lasting fault at addr. It replaces the network name,
 // because no packet has another one. An alias is resolved only when a packet is sent, so that the fault follows a restarted node.
-func (n *Network) target(method string, addr transport.Addr) transport.Addr {
+func (n *Network) target(r role, addr transport.Addr) transport.Addr {
 	addr = address(addr.String())
-	n.noteMention(method, addr)
+	n.noteMention(r, addr)
 	return addr
 }
 
@@ -73,7 +73,7 @@ func (n *Network) target(method string, addr transport.Addr) transport.Addr {
 // as in a test of duplicate names. If none is open, the alias refers to the last one that was.
 func (n *Network) victims(method string, addr transport.Addr) []*endpoint {
 	addr = address(addr.String())
-	n.noteMention(method, addr)
+	n.noteMention(role{method, 0}, addr)
 	if ep := n.endpoints[addr]; ep != nil {
 		return []*endpoint{ep}
 	}

@@ -75,6 +75,8 @@ func TestConvergenceOfEmptyViews(t *testing.T) {
 		{"slice", advisory, want, afterWrite(false, func(g *gossip.Gossip) any { return misspelled(g) })},
 		{"map", advisory, want, afterWrite(false, func(g *gossip.Gossip) any { return maps.Collect(g.Infos("orders:")) })},
 		{"struct", advisory, want, afterWrite(false, func(g *gossip.Gossip) any { return &state{Orders: misspelled(g)} })},
+		{"several views", advisory, want, afterWrite(false, func(g *gossip.Gossip) any { return []any{misspelled(g), ""} })},
+		{"entry without a value", silent, "", afterWrite(false, func(*gossip.Gossip) any { return map[string][]byte{"order:1": nil} })},
 		{"empty with one seed", silent, "", afterWrite(true, func(g *gossip.Gossip) any { return orders(g) })},
 		{"struct with a number", silent, "", afterWrite(false, func(g *gossip.Gossip) any { return state{Total: len(orders(g))} })},
 		{"count of zero", silent, "", afterWrite(false, func(g *gossip.Gossip) any { return len(misspelled(g)) })},
@@ -90,19 +92,23 @@ func TestConvergenceOfEmptyViews(t *testing.T) {
 }
 
 func TestFaultThatIgnoresItsNodes(t *testing.T) {
-	inject := func(kind fault.Kind, nodes, to []int) func(*testing.T) {
-		return simulate(3, func(s *gossiptest.Sim, _ cluster) {
+	injectInto := func(hosts int, kind fault.Kind, nodes, to []int) func(*testing.T) {
+		return simulate(hosts, func(s *gossiptest.Sim, _ cluster) {
 			s.Strict()
 			s.Faults(fault.Fault{Kind: kind, For: 50 * time.Millisecond, Nodes: nodes, To: to, Amount: 0.5})
 			s.Quiet()
 		})
 	}
+	inject := func(kind fault.Kind, nodes, to []int) func(*testing.T) { return injectInto(3, kind, nodes, to) }
 	usages := []usage{
 		{"links of one host", advisory, "loss ignored its Nodes", inject(fault.Loss, []int{0}, nil)},
 		{"all links but one", advisory, "loss ignored its Nodes", inject(fault.Loss, []int{0}, []int{1, 2})},
+		{"both ends of one link", advisory, "loss ignored its Nodes", inject(fault.Loss, []int{0, 1}, nil)},
+		{"one direction of the only link", advisory, "both directions", injectInto(2, fault.Loss, []int{0}, []int{1})},
+		{"one end of the only link", silent, "", injectInto(2, fault.Loss, []int{0}, nil)},
 		{"partition from one host", advisory, "partition ignored its To", inject(fault.Partition, []int{0}, []int{1})},
 		{"no nodes", silent, "", inject(fault.Loss, nil, nil)},
-		{"nodes on all links", silent, "", inject(fault.Loss, []int{0, 1}, nil)},
+		{"all nodes", silent, "", inject(fault.Loss, []int{0, 1, 2}, nil)},
 		{"from all to all", silent, "", inject(fault.Loss, []int{0, 1, 2}, []int{0, 1, 2})},
 		{"partition from all others", silent, "", inject(fault.Partition, []int{0}, []int{1, 2})},
 		{"kind that uses To", silent, "", inject(fault.OneWay, []int{0}, []int{1})},
@@ -172,7 +178,6 @@ func TestPartitionOfOtherTransport(t *testing.T) {
 	})
 }
 
-// TestMissingOverlay has the steps that GOSSIPTEST_STRICT turns into failures without the runtime overlay.
 func TestMissingOverlay(t *testing.T) {
 	v, want := binding, "needs the runtime overlay"
 	if seeded.Enabled() {
@@ -183,7 +188,7 @@ func TestMissingOverlay(t *testing.T) {
 			s.Interleave(0, func() {})
 			s.RunFor(time.Millisecond)
 		})},
-		{"PowerOff", v, want, simulate(1, func(_ *gossiptest.Sim, c cluster) {
+		{"PowerOff for good", min(v, advisory), want, simulate(1, func(_ *gossiptest.Sim, c cluster) {
 			c.Host(0).Dir()
 			c.PowerOff(0)
 		})},

@@ -5,6 +5,8 @@ package kittest
 import (
 	"context"
 	"errors"
+	"io"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -30,6 +32,18 @@ func secondNode(t *testing.T, network *gossiptest.Network) *gossiptest.Node {
 	opts := &gossiptest.NodeOptions{Network: network}
 	gossiptest.NewNode(t, opts)
 	return gossiptest.NewNode(t, opts)
+}
+
+// blockInSystemCall keeps a goroutine in a system call until the test ends.
+func blockInSystemCall(t *testing.T) {
+	r, w, err := os.Pipe()
+	nodetest.Must(t, err)
+	r.Fd() // makes reads block their thread
+	go func() {
+		defer r.Close()
+		_, _ = io.ReadAll(r)
+	}()
+	t.Cleanup(func() { w.Close() })
 }
 
 var hangs = []usage{
@@ -82,6 +96,7 @@ func TestHangInRealTimeIsNamed(t *testing.T) {
 	var usages []usage
 	for _, u := range append(slices.Clone(hangs),
 		usage{"WaitReady with a deadline", advisory, "the test is blocked in WaitReady.*call Advance", func(t *testing.T) {
+			blockInSystemCall(t) // as a test does that waits for a server process
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()
 			if err := secondNode(t, manualNetwork(0)).WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) {

@@ -95,11 +95,16 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 		})},
 		{"helper that describes more nodes than the test starts", silent, "", inBubble(func(t *testing.T) {
 			network, _, _ := startPair(t)
+			network.Listen("").Close() // as when Configure replaces the transport
 			for _, from := range []string{"a", "b", "c"} {
 				for _, to := range []string{"a", "b", "c"} {
 					network.SetLink(mem(from), mem(to), gossiptest.LinkOptions{Latency: time.Millisecond})
 				}
 			}
+			network.OneWay(mem("a"), mem("c"))
+			network.OneWay(mem("b"), mem("c"))
+			network.OneWay(mem("c"), mem("a"))
+			network.OneWay(mem("c"), mem("b"))
 			network.Partition(side(mem("a")), side(mem("b")), side(mem("c")))
 		})},
 		{"wrapper that hides the network", silent, "", inBubble(func(t *testing.T) {

@@ -165,6 +165,16 @@ func TestMisuseOfNetwork(t *testing.T) {
 		network.Partition(side(mem("n1")))
 		checkReaches(t, b.Gossip, c.Gossip, false)
 	})
+	add("typo in the second direction", advisory, `SetLink was called for "typo".*one of "a", "n1"`, func(t *testing.T) {
+		network, _, _ := startPair(t)
+		network.SetLink(mem("a"), mem("b"), gossiptest.LinkOptions{})
+		network.SetLink(mem("b"), mem("typo"), gossiptest.LinkOptions{})
+	})
+	add("typo in a later partition", advisory, `Partition was called for "typo"`, func(t *testing.T) {
+		network, _, _ := startPair(t)
+		network.Partition(side(mem("a")), side(mem("b")))
+		network.Partition(side(mem("typo")))
+	})
 	add("many typos", advisory, `"typo-0"`, func(t *testing.T) {
 		network, _, _ := startPair(t)
 		for i := range 100 {
@@ -325,6 +335,7 @@ func TestMisuseOfSimulator(t *testing.T) {
 		{"cut of a host from itself", advisory, "oneway separated no nodes",
 			inject(fault.Fault{Kind: fault.OneWay, For: time.Second, Nodes: []int{0}, To: []int{0}})},
 		{"Partition of all hosts", advisory, "separated no nodes", strictRun(func(_ *gossiptest.Sim, c cluster) { c.Partition(0, 1) })},
+		{"Partition of the only host", advisory, "separated no nodes", simulate(1, func(_ *gossiptest.Sim, c cluster) { c.Partition(0) })},
 		{"idle fault among others", advisory, "lasted no time", inject(partitionOf(0), oneSecond(partitionOf(0)))},
 		{"idle fault in one run", advisory, "separated no nodes in 1 of 2 runs", strictRun(func(s *gossiptest.Sim, c cluster) {
 			c.Partition(0, int(s.Seed()%2)) // only the first seed is odd
