@@ -68,7 +68,7 @@ func (n *Network) noteEscape(kind string, w nethook.Warning) {
 
 func (n *Network) isKnown(addr transport.Addr) bool { return n.inUse[addr] || n.named[addr] != nil }
 
-// meanings returns the addresses in use that addr refers to, either by itself or as an alias.
+// meanings returns the addresses in use that addr refers to, either directly or as an alias.
 func (n *Network) meanings(addr transport.Addr) (list []transport.Addr) {
 	if n.inUse[addr] {
 		list = append(list, addr)
