@@ -39,14 +39,15 @@ type endpoint struct {
 	cancel     context.CancelFunc
 	maintainer sync.WaitGroup
 
-	mu       sync.Mutex // guards the fields below, and all sessions, conns and paths
-	serial   uint64     // the last one that was given to an end
-	conns    map[uint64]*conn
-	paths    map[string]*path
-	halfOpen []*conn // oldest first
-	ready    []*conn // those that may have a message to send, which take turns
-	closing  int     // the number of conns in the phase closing
-	busy     int     // see path.allBusy
+	mu         sync.Mutex // guards the fields below, and all sessions, conns and paths
+	serial     uint64     // the last one that was given to an end
+	conns      map[uint64]*conn
+	paths      map[string]*path
+	halfOpen   []*conn // oldest first
+	ready      []*conn // those that may have a message to send, which take turns
+	closing    int     // the number of conns in the phase closing
+	busy       int     // see path.allBusy
+	lossyUntil instant // see path.lossyUntil
 
 	session  *session      // the latest connection to the broker, or attempt at one
 	outage   *outage       // nil while that connection works
@@ -169,6 +170,8 @@ func (e *endpoint) deliver(s *session, data []byte) {
 	case err != nil:
 		s.hasStrays = true
 		e.reportStray(len(data), err, now)
+	case s.isFirst && s.pongStamp == 0 && m.to.run != e.run:
+		s.noteStale(now)
 	case m.kind == kindOpen:
 		e.answerOpen(&m, now)
 	case m.kind == kindPing && m.to.run != e.run:
@@ -187,8 +190,9 @@ func (e *endpoint) deliver(s *session, data []byte) {
 // dialer takes the first answer, and resets the others.
 //
 // The answer waits in the session's queue, so that a flood of opens takes at most half of the turns from the open streams.
+// An open is ignored until the session is up. It may be one of thousands that a queue has kept, whose answers would delay the pings.
 func (e *endpoint) answerOpen(m *message, now instant) {
-	if e.ctx.Err() != nil || len(e.session.queue) >= maxQueued {
+	if e.ctx.Err() != nil || !e.session.isUp || len(e.session.queue) >= maxQueued {
 		return
 	}
 	if len(e.halfOpen) == maxHalfOpen {
@@ -248,7 +252,7 @@ func (e *endpoint) newEnd() end {
 func (e *endpoint) newConn(peer string, ph phase, now instant) *conn {
 	p := e.paths[peer]
 	if p == nil {
-		p = newPath(e.firstTimeout(), &e.busy)
+		p = newPath(e.firstTimeout(), &e.busy, &e.lossyUntil)
 		e.paths[peer] = p
 	}
 	c := &conn{

@@ -26,6 +26,9 @@ type Broker struct {
 	// function copies the message, does not block, and may be called concurrently and at any time. The subscription may
 	// become active shortly after Connect has returned.
 	//
+	// A call may take up to 30 seconds. While it is reconnecting, the transport makes further calls beside one that is slow,
+	// and keeps the connection that it gets first. So do not let the calls wait for each other.
+	//
 	// The context has no deadline. It is canceled when the transport gives up the attempt, or just before it calls Close, so
 	// it also serves the goroutines of the connection. If Connect returns an error, it must release what it has acquired,
 	// because the Conn is ignored. The error appears in the node's log, so it should not contain a password.
@@ -62,6 +65,7 @@ type Conn interface {
 //
 // Listen returns once a message of b.MaxMessage bytes has come back through the inbox. It fails if the broker is down, so
 // that a wrong URL, password or size is noticed at the start. The error then wraps that of Connect or Publish, or ctx.Err().
+// If the inbox has kept old messages, Listen discards them for about a minute at most.
 // The context applies only to the call. Afterward the transport reconnects without limit until it is closed.
 //
 // The options may be nil. Their Listener, Dialer and Advertise must not be set.

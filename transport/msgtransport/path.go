@@ -62,8 +62,11 @@ const (
 	// ackDelay is how long an acknowledgment waits for a segment that could carry it.
 	ackDelay = 20 * time.Millisecond
 
-	// minSlack is the least time that a timeout allows for variations of the round-trip time.
-	minSlack = 5 * time.Millisecond
+	// A timeout allows at least minSlack for variations of the round-trip time, or lossySlack for lossMemory after a loss. Most brokers
+	// lose nothing but queue bursts, and each needless probe adds two messages to that queue.
+	minSlack   = 200 * time.Millisecond
+	lossySlack = 5 * time.Millisecond
+	lossMemory = time.Minute
 
 	// maxBackoff is the longest timeout, unless the round trip is longer.
 	maxBackoff = 2 * time.Second
@@ -75,10 +78,11 @@ const (
 
 // A path holds what all streams to one inbox share: the round-trip time and the congestion window.
 type path struct {
-	streams int     // the number of streams that use the path
-	busy    int     // the number of those that have messages in flight
-	allBusy *int    // the sum of busy over all paths of the transport
-	heardAt instant // when one of the streams last received a message
+	streams    int      // the number of streams that use the path
+	busy       int      // the number of those that have messages in flight
+	allBusy    *int     // the sum of busy over all paths of the transport
+	lossyUntil *instant // shared by all paths of the transport; see lossMemory
+	heardAt    instant  // when one of the streams last received a message
 
 	firstTimeout time.Duration // stands in for the round-trip time until that is known
 	roundTrip    roundTrip
@@ -88,8 +92,8 @@ type path struct {
 	usedAt, reducedAt instant
 }
 
-func newPath(firstTimeout time.Duration, allBusy *int) *path {
-	return &path{firstTimeout: firstTimeout, allBusy: allBusy, window: firstWindow}
+func newPath(firstTimeout time.Duration, allBusy *int, lossyUntil *instant) *path {
+	return &path{firstTimeout: firstTimeout, allBusy: allBusy, lossyUntil: lossyUntil, window: firstWindow}
 }
 
 // addBusy changes the number of busy streams.
@@ -103,10 +107,14 @@ func (p *path) addBusy(n int) {
 func (p *path) share() int { return max(p.window/max(*p.allBusy, 1), minShare) }
 
 // timeout returns how long a stream waits for an answer after the given number of probes without progress.
-func (p *path) timeout(probes int) time.Duration {
+func (p *path) timeout(probes int, now instant) time.Duration {
 	first := p.firstTimeout
 	if r := p.roundTrip; r.isKnown {
-		first = r.smoothed + max(4*r.deviation, minSlack) + ackDelay
+		slack := minSlack
+		if now < *p.lossyUntil {
+			slack = lossySlack
+		}
+		first = r.smoothed + max(4*r.deviation, slack) + ackDelay
 	}
 	backoff := min(first<<min(probes, 8), max(first, maxBackoff))
 	return backoff + time.Duration(max(p.busy-1, 0))*probeSpacing
@@ -138,6 +146,12 @@ func (p *path) expire(now instant) {
 	if now-p.usedAt > windowLifetime+2*p.roundTrip.smoothed {
 		p.window = min(p.window, firstWindow)
 	}
+}
+
+// noteLoss records that a segment was lost.
+func (p *path) noteLoss(sentAt, now instant) {
+	*p.lossyUntil = now + lossMemory
+	p.reduce(sentAt, now)
 }
 
 // reduce halves the window because a message was lost or delayed. A message that was sent before the previous reduction says

@@ -22,6 +22,11 @@ const (
 	// a dial, so that the node learns why a dial has failed.
 	minAnswerTimeout = 4 * time.Second
 
+	// Each old message in the inbox lets Listen wait staleTime longer for its first ping, up to maxDrain. A backlog arrives faster
+	// than that. The new opens of peers do not, so they hardly delay the error if the pings are lost.
+	staleTime = 50 * time.Millisecond
+	maxDrain  = time.Minute
+
 	// A ping or an open is first repeated after minFirstTimeout, and a ping at least every maxPingInterval. Both are longer
 	// for a distant broker.
 	minFirstTimeout = 200 * time.Millisecond
@@ -184,6 +189,23 @@ func (s *session) noteBacklog(now instant) {
 	}
 }
 
+// noteStale counts a message for an earlier process with this inbox, or an open. The first ping may be waiting behind many more.
+func (s *session) noteStale(now instant) {
+	if s.stale == 0 {
+		s.firstStaleAt = now
+	}
+	s.stale++
+	s.aliveAt = min(now, s.firstStaleAt+min(time.Duration(s.stale)*staleTime, maxDrain))
+}
+
+// staleHint returns the part of an error that mentions the messages counted by noteStale, or "".
+func (s *session) staleHint() string {
+	if s.stale == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (%d other messages have arrived; check the permission to publish, and whether the inbox has a backlog of old messages)", s.stale)
+}
+
 func (s *session) isPublishStuck(now instant) bool { return now-s.publishedAt >= pingDelay }
 
 // silenceError says why no ping may have returned.
@@ -196,6 +218,8 @@ func (s *session) silenceError(timeout time.Duration, now instant) error {
 		return errors.New(silence + "; the connection is dead, or has lost its subscription")
 	case s.hasStrays:
 		return errors.New(silence + ", but unreadable ones have; check that the adapter preserves arbitrary bytes")
+	case s.stale > 0:
+		return errors.New(silence + s.staleHint())
 	}
 	return errors.New(silence + "; check that Broker.Connect subscribes to it, and the broker's permissions")
 }

@@ -2,6 +2,7 @@ package msgtransport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -30,7 +31,10 @@ func (e *endpoint) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	took := e.now()
+	took := e.now() // excludes the time for a backlog
+	if err := s.awaitPing(ctx, maxConnectTimeout); err != nil {
+		return err
+	}
 	if err := s.checkSize(ctx); err != nil {
 		return fmt.Errorf("test Broker.MaxMessage with a message of %d bytes: %w", e.broker.MaxMessage, err)
 	}
@@ -39,8 +43,8 @@ func (e *endpoint) start(ctx context.Context) error {
 	return nil
 }
 
-// connect starts a session, and waits until a ping has returned, which shows that the subscription works. The caller must end
-// the session. That is nil only if the endpoint is closed.
+// connect starts a session, and waits until Broker.Connect has succeeded. The caller must end the
+// session. That is nil only if the endpoint is closed.
 func (e *endpoint) connect(ctx context.Context, timeout time.Duration) (*session, error) {
 	s, err := e.newSession()
 	if err != nil {
@@ -49,12 +53,18 @@ func (e *endpoint) connect(ctx context.Context, timeout time.Duration) (*session
 	if err := s.sleep(ctx, timeout, s.connected); err != nil {
 		return s, explainWait(ctx, "connect to the broker", err)
 	}
-	select {
-	case <-s.connected:
-		return s, explainWait(ctx, "wait for a message to come back through the broker", s.confirm(ctx, timeout/4))
-	default:
+	if !s.isConnected() {
 		return s, fmt.Errorf("connect to the broker: no response within %v", timeout.Round(time.Second))
 	}
+	return s, nil
+}
+
+// awaitPing completes an attempt with the given timeout. It waits until a ping has returned, which shows that the subscription works.
+func (s *session) awaitPing(ctx context.Context, timeout time.Duration) error {
+	err := s.confirm(ctx, timeout/4)
+	s.e.mu.Lock()
+	defer s.e.mu.Unlock()
+	return explainWait(ctx, "wait for a message to come back through the broker"+s.staleHint(), err)
 }
 
 // explainWait adds the operation to err if that is only the error of ctx.
@@ -83,17 +93,29 @@ type reconnector struct {
 	e     *endpoint
 	took  time.Duration // the duration of the last successful attempt
 	pause time.Duration // the last pause between attempts
+
+	// slow is an attempt that has timed out in Broker.Connect, but may continue until maxConnectTimeout, or nil. A short timeout alone
+	// would never reach a broker behind a dead first host, and a long one would be late to notice that a silent broker is back.
+	slow   *session
+	slowAt instant // when it began
+	expiry *time.Timer
 }
 
 // replace ends s, which has failed with err, and returns a session that works. It returns nil if the endpoint is closed, and
 // then leaves it to Close to end the last session.
 func (r *reconnector) replace(s *session, err error) *session {
 	e := r.e
+	defer func() { r.end(r.slow, errSuperseded) }()
 	downAt := e.now()
 	for attemptAt := downAt; e.ctx.Err() == nil; {
 		e.reportOutage(err)
-		if mistake := s.end(err); mistake != nil {
-			e.notify(notice(outageText, mistake))
+		if r.slow != nil && r.slow.ctx.Err() != nil {
+			r.end(r.slow, errSuperseded)
+		}
+		if r.slow == nil && s.ctx.Err() == nil && !s.isConnected() {
+			r.keep(s, attemptAt)
+		} else {
+			r.end(s, err)
 		}
 
 		r.pause = backoff.New(firstPause, longestPause).After(r.pause)
@@ -102,8 +124,7 @@ func (r *reconnector) replace(s *session, err error) *session {
 		case <-e.ctx.Done():
 		}
 		attemptAt = e.now()
-		if s, err = e.connect(e.ctx, connectTimeout(r.took, attemptAt-downAt)); err == nil {
-			r.took = e.now() - attemptAt
+		if s, err = r.attempt(connectTimeout(r.took, attemptAt-downAt)); err == nil {
 			e.resume(s)
 			return s
 		}
@@ -111,9 +132,84 @@ func (r *reconnector) replace(s *session, err error) *session {
 	return nil
 }
 
+var errSuperseded = errors.New("another attempt to connect has replaced this one")
+
+// keep makes s, which began at the given time, the slow attempt.
+func (r *reconnector) keep(s *session, start instant) {
+	r.slow, r.slowAt = s, start
+	r.expiry = time.AfterFunc(start+maxConnectTimeout-r.e.now(), func() {
+		if !s.isConnected() {
+			s.fail(errSuperseded)
+		}
+	})
+}
+
+func (r *reconnector) forgetSlow() {
+	r.slow = nil
+	r.expiry.Stop()
+}
+
+// attempt starts a session, and waits until it works. If the slow attempt connects first, it continues with that one instead.
+// The caller must end the session, which is nil only if the endpoint is closed.
+func (r *reconnector) attempt(timeout time.Duration) (*session, error) {
+	e, slow, start := r.e, r.slow, r.e.now()
+	s, err := r.connect(timeout)
+	if err != nil && slow != nil && slow.isConnected() {
+		r.end(s, errSuperseded)
+		if err = e.adopt(slow); err != nil {
+			return nil, err
+		}
+		// The longer timeout that follows from this start matters if the broker allows one connection for each client. The attempts
+		// that were given up may still reach it and displace this one, and the next outage must not repeat that.
+		s, start = slow, r.slowAt
+		r.forgetSlow()
+	}
+	if err == nil {
+		err = s.awaitPing(e.ctx, timeout)
+	}
+	if err == nil || s == slow {
+		r.took = e.now() - start
+	}
+	return s, err
+}
+
+// connect is like endpoint.connect, but fails as soon as the slow attempt has connected.
+func (r *reconnector) connect(timeout time.Duration) (*session, error) {
+	slow := r.slow
+	if slow == nil {
+		return r.e.connect(r.e.ctx, timeout)
+	}
+	if slow.isConnected() {
+		return nil, errSuperseded
+	}
+	ctx, cancel := context.WithCancel(r.e.ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-slow.connected:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return r.e.connect(ctx, timeout)
+}
+
+// end ends s unless it is nil.
+func (r *reconnector) end(s *session, cause error) {
+	if s == nil {
+		return
+	}
+	if s == r.slow {
+		r.forgetSlow()
+	}
+	if mistake := s.end(cause); mistake != nil {
+		r.e.notify(notice(outageText, mistake))
+	}
+}
+
 // connectTimeout returns how long an attempt may take, given the duration of the last successful one and of the outage. A short
-// timeout notices sooner that a broker which dropped all packets is back. It grows in a long outage, in case the broker has only
-// become slow.
+// timeout notices sooner that a broker which dropped all packets is back. It grows in a long outage, in case the broker has become
+// slow and allows only one connection for each client, so that each attempt ends reconnector.slow.
 func connectTimeout(took, outage time.Duration) time.Duration {
 	return min(max(minConnectTimeout, 2*took, outage/40), maxConnectTimeout)
 }

@@ -134,7 +134,7 @@ func (s *sender) acknowledged(m *message, now instant) (hasProgressed bool) {
 			s.settle(seg, arrived)
 			hasProgressed = true
 		case seg.state == inFlight && m.echo >= seg.stamp+reordering:
-			s.path.reduce(instantOf(seg.stamp), now)
+			s.path.noteLoss(instantOf(seg.stamp), now)
 			s.settle(seg, lost)
 		}
 	}

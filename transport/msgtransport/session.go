@@ -20,8 +20,9 @@ const (
 // A session is one call of Broker.Connect, and the connection that it returns. The adapter's methods run on goroutines of the
 // session, so one that blocks delays nothing else.
 type session struct {
-	e  *endpoint
-	id end
+	e       *endpoint
+	id      end
+	isFirst bool // whether this is the session of Listen
 
 	ctx       context.Context // canceled, with the reason, when the session ends
 	fail      context.CancelCauseFunc
@@ -43,6 +44,10 @@ type session struct {
 	pongStamp uint64  // the highest that has returned
 	hasStrays bool    // whether a message could not be decoded
 
+	// These fields count the messages that arrive before the first ping of Listen returns.
+	stale        int
+	firstStaleAt instant
+
 	sample []byte // the ping with which checkSize tests the largest size, until it has returned unchanged
 }
 
@@ -63,9 +68,30 @@ func (e *endpoint) newSession() (*session, error) {
 		return nil, err
 	}
 	s.ctx, s.fail = context.WithCancelCause(context.Background())
-	s.id, e.session = e.newEnd(), s
+	s.id, s.isFirst, e.session = e.newEnd(), e.session == nil, s
 	go s.run()
 	return s, nil
+}
+
+// adopt makes s the current session again. It fails if the endpoint is closed.
+func (e *endpoint) adopt(s *session) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err := e.ctx.Err(); err != nil {
+		return err
+	}
+	e.session = s
+	return nil
+}
+
+// isConnected reports whether Connect has succeeded.
+func (s *session) isConnected() bool {
+	select {
+	case <-s.connected:
+		return true
+	default:
+		return false
+	}
 }
 
 // run connects, publishes until the session ends, and closes the connection.

@@ -94,10 +94,10 @@ func (s *stream) send(now instant, maxPayload int) message {
 		s.setBusy(true)
 		m.isUrgent = s.phase == closing
 		s.out.send(&m, maxPayload)
-		s.probeAt = now + s.path.timeout(s.probes)
+		s.probeAt = now + s.path.timeout(s.probes, now)
 	case s.isWaiting() && now >= s.probeAt:
 		s.probe(&m)
-		s.probeAt = now + s.path.timeout(s.probes)
+		s.probeAt = now + s.path.timeout(s.probes, now)
 	default:
 		return m // needs no answer
 	}
@@ -143,7 +143,7 @@ func (s *stream) receive(m *message, now instant) (isEcho bool) {
 	}
 	s.setBusy(len(s.out.segments) > 0)
 	if hasProgressed {
-		s.probes, s.probeAt = 0, now+s.path.timeout(0)
+		s.probes, s.probeAt = 0, now+s.path.timeout(0, now)
 		if s.phase == closing && s.out.isDone() {
 			s.probeAt = now
 		}
