@@ -92,21 +92,13 @@ func (d disk) hasPutAfterGap() bool {
 
 // hasShorterIndex reports whether a failed write would move the end of the primary index back.
 func (d disk) hasShorterIndex() bool {
+	end := func(value string) int {
+		var index struct{ Next int }
+		_ = json.Unmarshal([]byte(value), &index) // a missing index ends at 0
+		return index.Next
+	}
 	c := d.cells[primaryKey]
-	return slices.ContainsFunc(c.pending, func(value string) bool { return isIndex(value) && endOf(value) < endOf(c.value) })
-}
-
-// hasLongerCopy reports whether a failed write would make the copy of the index end later than the primary index.
-func (d disk) hasLongerCopy() bool {
-	primary := d.cells[primaryKey].value
-	return isIndex(primary) && slices.ContainsFunc(d.cells[copyKey].pending, func(value string) bool { return endOf(value) > endOf(primary) })
-}
-
-// endOf returns the end of the range of an encoded index, or 0 if that is missing.
-func endOf(value string) int {
-	var index struct{ Next int }
-	_ = json.Unmarshal([]byte(value), &index)
-	return index.Next
+	return slices.ContainsFunc(c.pending, func(value string) bool { return isIndex(value) && end(value) < end(c.value) })
 }
 
 // A faultyStore is an exact model of the contract of storage.Store, for one process. Each call may fail, and each Get may

@@ -57,8 +57,6 @@ func TestStoreFaults(t *testing.T) { searchAll(t, []int{current}, nil) }
 //     a missing chunk. At a rollback, it is any write;
 //   - a deleted entry that returns, if a Delete of release 9 was pending at the upgrade, and the primary index is then unreadable;
 //   - an entry that is lost or returns, if release 10 has left a pending index that ends too early, and a failed write also vanishes.
-//     The same goes for a rollback to release 10 while a pending copy ends later than the primary index. That release appends within the
-//     range of the copy without storing it, so its own write is lost if the copy vanishes.
 func TestStoreFaultsAcrossReleases(t *testing.T) {
 	if len(released()) == 0 {
 		t.Skip("needs the code of earlier releases; run .ci/released/stores")
@@ -159,7 +157,6 @@ func (s *search) explore(before state, history []event) {
 	case before.release == current:
 		next.mayGetGap, next.faultsLeft, next.isFull = hasPut || hasDelete, 0, false
 		for _, next.release = range s.to {
-			next.mayShrink = next.release == 10 && before.hasLongerCopy()
 			s.explore(next, history)
 		}
 	}
