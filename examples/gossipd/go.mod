@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270104125750-77d18107b4b5
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270103143142-c0e82a9db762
+	github.com/grapevine-go/grapevine v0.0.0-20270104151416-7c2676a5fc05
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270104151420-a14abb33864b
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
