@@ -81,7 +81,8 @@ func (w *writer) nextOf(l *link) int64 {
 	return min(w.closesAt(l), w.pings.quiet.lateAt(l), l.sync.compareAt, l.sync.agreeBy, w.heartbeatAt(l), w.sendsAt(l))
 }
 
-// linkDue runs the expired timers of l, except for sending frames, which sendDue does at the end of the step.
+// linkDue runs the expired timers of l, except for sending frames, which sendDue does at the end of the step. The caller
+// must have woken l.
 func (c *Core) linkDue(l *link) {
 	now := c.now.Mono
 	if now >= c.quiet.lateAt(l) {
@@ -98,7 +99,6 @@ func (c *Core) linkDue(l *link) {
 	c.sync.due(l)
 	if now >= c.writer.heartbeatAt(l) {
 		c.pings.heartbeat(l)
-		c.links.wake(l)
 	}
 }
 
