@@ -109,3 +109,26 @@ func TestFarLinkIsMeasuredAgainWithoutTimer(t *testing.T) {
 	}
 	w.wantValid(t)
 }
+
+// A new request would void the pending one. A peer whose responses take longer than a ping interval would then never be measured,
+// and the requests would add to the queue that delays them.
+func TestMeasurementWaitsForItsResponse(t *testing.T) {
+	w, p := nodeWithPeer(t, nil)
+	p.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 1, Measure: true}))
+	requests := 0
+	for i := range 20 {
+		w.run(second)
+		p.send(wire.AppendPing(nil, wire.Ping{Digest: w.nodes[1].core.Digest()})) // keeps the link up
+		for _, ping := range p.recvAll().pings {
+			if ping.Measure {
+				requests++
+			}
+		}
+		if i == 10 && requests != 1 {
+			t.Errorf("%d requests within 11 s without a response, want 1", requests)
+		}
+	}
+	if requests != 2 {
+		t.Errorf("%d requests within 20 s, want 2, because a request counts as lost after 12 s", requests)
+	}
+}

@@ -66,6 +66,9 @@ const (
 	// refusal fails the start even if the search gets it. Rule O10; without it, a node with a wrong cluster ID or key may start
 	// alone (TestRefusalFailsStart).
 	shortSeedList = 8
+	// cutOffAfter is how long a dial of an isolated node must wait for an answer to cut the node off. Rule O19; with the dial
+	// timeout instead, an outage of 7 s causes a storm (TestOutagesOfOtherLengths in bottlenecktest).
+	cutOffAfter = 1e9
 	// minLostDials and maxLostDials limit the whole cluster's dials to suspected members per tick. Rule O11; without
 	// such dials, a few nodes carry the traffic between the sides after a partition (TestHeuristics).
 	minLostDials, maxLostDials = 12, 96
