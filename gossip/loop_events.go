@@ -98,7 +98,8 @@ func (l *loop) reactTo(e coreEvent) {
 		if wrongAddress(l.dials.err) {
 			l.resolvers.ForgetName(e.Addr)
 		}
-		if l.recentPause() == 0 { // otherwise the dial may have timed out because this node was late
+		// The fault may be this node's own if it was late, or has no link at all.
+		if l.recentPause() == 0 && l.links.hasPeer() {
 			l.reachability.check(e.peer, l.resolvers.WithServerName(e.Addr))
 		}
 	case core.PeerRefusedUs:

@@ -110,6 +110,11 @@ func (l *links) to(id NodeID) *link {
 	return nil
 }
 
+// hasPeer reports whether any link is established.
+func (l *links) hasPeer() bool {
+	return slices.ContainsFunc(l.state.links, func(info core.LinkInfo) bool { return info.Admitted })
+}
+
 // send passes a frame to the link's writer. It never blocks, because the core waits for InSent before it sends the
 // next frame on a link.
 func (l *links) send(s core.Send) {
