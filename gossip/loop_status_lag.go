@@ -52,6 +52,7 @@ func (r *lagReporter) update(now int64) {
 
 	if lag != was {
 		r.last = lag
+		r.stats.expectsWrites.Store(lag.Expected)
 		r.state.lag.Writes = lag.Writes
 		r.state.lag.Peer = NodeID(lag.Peer)
 		r.state.lag.Stalled = lag.Stalled
@@ -71,7 +72,7 @@ func (r *lagReporter) update(now int64) {
 			Args:  []any{"behind", time.Duration(now - was.Since).Round(time.Second)},
 		})
 	case lag.Since == 0:
-	case was.Since == 0, lag.Stalled && !was.Stalled, isPath && !wasPath:
+	case was.Since == 0, lag.Stalled && !was.Stalled, isPath && !wasPath, lag.Dropped && !was.Dropped:
 		r.backoff = 0
 		r.warn(now)
 	case now >= r.warnAt:
@@ -100,6 +101,9 @@ func (r *lagReporter) warn(now int64) {
 	switch {
 	case r.stats.dropsLargePackets.Load():
 		e.Text = stalled + "check whether the network drops large packets (MTU)"
+	case r.last.Dropped:
+		e.Text = stalled + "it is ready without entries that its peers had no capacity for; raise their limits, " +
+			"and keep the nodes that have all entries running"
 	case r.last.Stalled && r.recentPause() != 0:
 		e.Text = stalled + "it was paused or is short of CPU"
 	case r.last.Stalled:

@@ -115,6 +115,8 @@ func (h host) Pauses() hook.Pauses {
 	return h.g.stats.pauses.Report(h.g.now().Mono, h.g.cfg.Timers.Ping, !h.g.stopping.Load())
 }
 
+func (h host) ExpectsWrites() bool { return h.g.stats.expectsWrites.Load() }
+
 func (h host) IsDeparting(id uint64) bool { return h.g.liveness.IsDeparting(id) }
 
 func (h host) Forget(id uint64) error {

@@ -32,6 +32,8 @@ type counters struct {
 	// These fields are not part of Stats. See the methods of hook.Host with the same names.
 	pauses            pauses.Record
 	dropsLargePackets atomic.Bool
+
+	expectsWrites atomic.Bool // see hook.Host.ExpectsWrites
 }
 
 // addDelay records a propagation delay of d nanoseconds in the histogram.

@@ -298,6 +298,9 @@ type Lag struct {
 	// Since is when the node fell behind, on the node's clock, or the zero time if the node is not behind. A node
 	// counts as behind once it has been missing some of a peer's writes for five to ten seconds. Since is reset
 	// when writes arrive promptly again, or when no reachable peer has the missing writes any more.
+	//
+	// A node that has become ready without entries that its peers had no capacity for is behind until the entries
+	// arrive, or none of its peers is missing entries any more; see [Status.Incomplete].
 	Since time.Time
 
 	// Writes is the number of writes that peers are known to have and this node does not. It includes writes that
@@ -314,7 +317,8 @@ type Lag struct {
 
 	// Stalled reports that the node is behind and has received none of the missing data for five seconds. Either
 	// the network path drops large packets, or one of the nodes is paused or short of CPU; the log and the status page
-	// say which. A node that is behind but not stalled is receiving data more slowly than the data was written.
+	// say which. The log also says if the peers had no capacity for the data. A node that is behind but not stalled is
+	// receiving data more slowly than the data was written.
 	Stalled bool
 }
 

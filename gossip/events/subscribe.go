@@ -383,7 +383,7 @@ func (s *subscription) position() Position {
 func (s *subscription) poll(now time.Duration) {
 	status, wasBehind := s.bus.g.Status(), s.isBehind
 	s.caughtUp = status.CaughtUp
-	s.isBehind = !status.CaughtUp || !status.Lag.Since.IsZero()
+	s.isBehind = !status.CaughtUp || s.bus.node.ExpectsWrites()
 	if wasBehind && !s.isBehind {
 		s.nextProgress = now // the last position may be missing the streams that have arrived since
 	}

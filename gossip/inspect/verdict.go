@@ -65,7 +65,7 @@ func assess(s *state) verdict {
 	case s.Node.Paused:
 		say(levelWarning, paused, s.pauseSummary())
 	case s.Node.Stalled:
-		advice := " Check whether a peer is paused, short of CPU or unreachable."
+		advice := " Check whether a peer is paused, short of CPU, unreachable or full."
 		if s.dropsLargePackets {
 			advice = " Peers answer promptly, and then each link falls silent. " +
 				"Check whether the network drops large packets, as a tunnel or VPN with the wrong MTU does."

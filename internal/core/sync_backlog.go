@@ -1,8 +1,10 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -17,6 +19,10 @@ type Lag struct {
 	Peer uint64
 	// Stalled reports that Since is set and that none of the missing data has arrived for lagChecks.
 	Stalled bool
+	// Dropped reports that Since is set, and that the node is ready without writes that its full peers had dropped when it joined.
+	Dropped bool
+	// Expected reports that Since is set, and not only because of Dropped, so that some of the writes are still expected.
+	Expected bool
 }
 
 // backlog determines whether this node is behind its peers. It only observes, and never affects the protocol.
@@ -34,12 +40,17 @@ type backlog struct {
 	sender LinkID // the link whose frame is being processed
 	report Lag    // the result of the last check
 
+	// dropped has the marks that full peers advertised while this node was joining, and that it has not reached; see
+	// checkDropped. The key is an ID because an origin of which no record has arrived is soon garbage-collected.
+	dropped map[store.OriginID]uint64
+
 	// The remaining fields are monotonic times.
 	checkAt    int64 // when the next check is due
 	roundAt    int64 // when the current round began
 	slowSince  int64 // when the first of the consecutive slow rounds began, or 0
 	bulkAt     int64 // when bulk data last arrived from any peer, or 0
 	advancedAt int64 // when a check last found that a write of the current round had arrived, or 0
+	droppedAt  int64 // when a mark in dropped last rose
 }
 
 // gap describes the writes of one origin that a peer has and this node does not.
@@ -114,17 +125,25 @@ func (b *backlog) next() int64 {
 }
 
 // due updates b.report if a check is due. A node that has not caught up reports its missing writes without waiting
-// for lagChecks, to show its progress.
-func (b *backlog) due(isCaughtUp bool) {
+// for lagChecks, to show its progress. So does a node that ends its search of a full cluster, because it is ready
+// from that moment.
+func (b *backlog) due(u *catchUp) {
 	now := b.now.Mono
-	if now < b.checkAt || len(b.gaps) == 0 && b.failed.since == 0 && b.report == (Lag{}) {
+	if now < b.checkAt && now != u.searchEndAt || len(b.gaps)+len(b.dropped) == 0 && b.failed.since == 0 && b.report == (Lag{}) {
 		return
 	}
 	b.checkAt = now + b.interval()
+	dropped := b.checkDropped(u)
 	writes, peer := b.checkGaps()
 	since := b.slowSince
 	if at := b.checkFailed(); at != 0 && (since == 0 || at < since) {
 		since = at
+	}
+	isExpected := since != 0
+	isOverdue := b.report.Dropped || now == u.searchEndAt || now-b.droppedAt >= lagChecks*b.interval()
+	isDropped := dropped > 0 && u.phase.isReady() && isOverdue
+	if isDropped {
+		writes, peer, since = max(writes, dropped), 0, cmp.Or(since, b.droppedAt)
 	}
 	switch {
 	case since != 0:
@@ -132,12 +151,59 @@ func (b *backlog) due(isCaughtUp bool) {
 			since = b.report.Since // the node has been behind all along, even if the evidence has changed
 		}
 		isStalled := now-max(since, b.advancedAt, b.bulkAt) >= lagChecks*b.interval()
-		b.report = Lag{Writes: writes, Since: since, Peer: peer, Stalled: isStalled}
-	case isCaughtUp:
+		b.report = Lag{Writes: writes, Since: since, Peer: peer, Stalled: isStalled, Dropped: isDropped, Expected: isExpected}
+	case u.phase.isCaughtUp():
 		b.report = Lag{}
 	default:
 		b.report = Lag{Writes: writes}
 	}
+}
+
+// checkDropped updates b.dropped, and returns the number of writes that are missing below those marks.
+//
+// A full peer advertises writes that it has dropped, and never delivers them. checkGaps soon discards such a claim, so a node
+// that is ready without the entries (rule U5) would look healthy. The node therefore keeps the marks until the writes arrive
+// or all of its peers are complete. A node that is full itself keeps none, because it reports Usage.Incomplete.
+func (b *backlog) checkDropped(u *catchUp) (writes uint64) {
+	now := b.now.Mono
+	// A node can become ready through one peer before the marks of the others have arrived.
+	isJoining := !u.phase.isReady() || now == u.searchEndAt || now-u.began < bootstrapTimeout
+	peers, complete := 0, 0
+	for _, l := range b.links.all {
+		if l.phase != linked || l.IsLeaf {
+			continue
+		}
+		peers++
+		switch s := &l.catchUp; {
+		case s.heardAt == 0:
+		case s.peer.isComplete():
+			complete++
+		case s.syncedAt != 0 && now-s.syncedAt < syncedPings*b.cfg.Timers.Ping: // any higher mark is that of a write in flight
+		case s.peer.toReady == 0 && isJoining && len(b.dropped) < b.cfg.Limits.maxOrigins():
+			if b.dropped == nil {
+				b.dropped = map[store.OriginID]uint64{}
+			}
+			for o := range b.gaps { // order: irrelevant, because every element is visited
+				if to := l.at(o.Slot).known; to > max(o.Covered, b.dropped[o.ID]) {
+					b.dropped[o.ID], b.droppedAt = to, now
+				}
+			}
+		}
+	}
+	for id, to := range b.dropped { // order: irrelevant, because only a sum is computed
+		if o := b.store.Origin(id.Node, id.Incarnation); o != nil {
+			to -= min(to, o.Covered)
+		}
+		if to == 0 {
+			delete(b.dropped, id)
+		}
+		writes = min(writes+min(to, maxLagWrites), maxLagWrites)
+	}
+	if writes == 0 || peers > 0 && complete == peers || u.overflow.isFull() {
+		b.dropped = nil
+		return 0
+	}
+	return writes
 }
 
 // maxLagWrites caps Lag.Writes, so that no adverts can make the sum overflow.

@@ -32,7 +32,7 @@ func TestLagFromAdverts(t *testing.T) {
 		p.send(frame(advert(o, seq+30)))
 		w.idle(p, second)
 	}
-	if got, want := c.Lag(), (core.Lag{Writes: 30, Since: began, Peer: p.id, Stalled: true}); got != want {
+	if got, want := c.Lag(), (core.Lag{Writes: 30, Since: began, Peer: p.id, Stalled: true, Expected: true}); got != want {
 		t.Errorf("after repeated adverts, Lag = %+v, want %+v", got, want)
 	}
 	write()
@@ -78,7 +78,7 @@ func TestLagOutlastsOnePeer(t *testing.T) {
 			goes.close()
 			lose(w, goes, stays)
 			w.idle(stays, second)
-			if got, want := c.Lag(), (core.Lag{Writes: 30, Since: before.Since, Peer: stays.id, Stalled: true}); got != want {
+			if got, want := c.Lag(), (core.Lag{Writes: 30, Since: before.Since, Peer: stays.id, Stalled: true, Expected: true}); got != want {
 				t.Errorf("after the %s of a peer with %d writes, Lag = %+v, want %+v", name, to, got, want)
 			}
 		}
@@ -171,7 +171,7 @@ func TestLagFromDigestsAlone(t *testing.T) {
 			pass(3)
 			want := core.Lag{}
 			if c.want {
-				want = core.Lag{Since: began, Stalled: true}
+				want = core.Lag{Since: began, Stalled: true, Expected: true}
 			}
 			if got := w.nodes[1].core.Lag(); got != want {
 				t.Errorf("Lag = %+v, want %+v", got, want)

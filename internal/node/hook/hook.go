@@ -118,6 +118,10 @@ type Host interface {
 	// Pauses says whether the node was paused or short of CPU. It does not wait for the event loop.
 	Pauses() Pauses
 
+	// ExpectsWrites reports whether the node lags behind writes that its peers can still deliver. Unlike Status.Lag, it ignores
+	// the writes that full peers have dropped, which may be missing indefinitely.
+	ExpectsWrites() bool
+
 	// DropsLargePackets reports whether the node's lag is stalled, and its links show that the network path is the cause.
 	DropsLargePackets() bool
 
