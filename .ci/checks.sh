@@ -357,6 +357,13 @@ slow() {
 	.ci/slow
 }
 
+bottlenecks() { GRAPEVINE_FULL=$(size 0 1) .ci/released/bottlenecks -v | grep -v '^=== '; }
+
+narrow() {
+	need_root
+	.ci/narrow
+}
+
 # wide compares the throughput of the transports with plain TCP at round-trip times of 40 and 150 ms, and checks that
 # they buffer a bounded amount of data for a stalled peer.
 wide() {

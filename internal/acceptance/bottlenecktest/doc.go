@@ -1,0 +1,22 @@
+// Package bottlenecktest tests that a cluster recovers when all of its traffic passes one narrow link or broker. The nodes
+// are real, with keys, and run in virtual time.
+//
+// # The models
+//
+// A bottleneck is one queue that is served at a fixed rate. Its capacity is in messages for a broker under msgtransport, and
+// in packets or bytes for a model of TCP under streamtransport. That model has retransmissions, a congestion window and
+// delayed acknowledgments, because a storm consists largely of handshakes and of packets that are sent again.
+//
+// # The oracle
+//
+// A cluster has recovered once every node lists all members as alive, has the writes that were made when the fault ended, and
+// the queue is short. That must then last for a minute, by the end of which the traffic must be near its rate before the fault.
+//
+// # Running the tests
+//
+// With -short, go test runs each case of ten nodes once. By default it adds those of up to 30 nodes, and GRAPEVINE_FULL=1 runs
+// every case ten times, or three times with 100 nodes. The cases with nodes of an earlier release are skipped unless
+// .ci/released/bottlenecks runs the tests. That script also measures the lowest capacity at which a cluster recovers:
+//
+//	.ci/released/bottlenecks -v -run=TestLowestCapacity -lowest
+package bottlenecktest

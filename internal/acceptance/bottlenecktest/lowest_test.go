@@ -1,0 +1,53 @@
+package bottlenecktest
+
+import (
+	"flag"
+	"fmt"
+	"testing"
+	"time"
+)
+
+var lowest = flag.Bool("lowest", false, "measure the lowest capacity at which a cluster recovers")
+
+// TestLowestCapacity prints the table in docs/reference/failures.md. It lowers the capacity by a fifth at a time, until one of five
+// clusters has not recovered two minutes after an outage.
+func TestLowestCapacity(t *testing.T) {
+	if !*lowest {
+		t.Skip("this is a measurement: use -lowest")
+	}
+	for _, first := range []layout{
+		{nodes: 10, capacity: 500, unit: messages},
+		{nodes: 30, capacity: 5000, unit: messages},
+		{nodes: 10, capacity: 1250, unit: kilobits},
+		{nodes: 30, capacity: 20_000, unit: kilobits},
+	} {
+		for _, release := range []int{0, 12} {
+			l := first
+			l.release, l.oldEvery = release, 1
+			t.Run(fmt.Sprintf("%d_nodes_%s_release_%d", l.nodes, l.unit, release), func(t *testing.T) {
+				t.Parallel()
+				var enough, idle float64
+				for ; l.alwaysRecovers(t, &idle); l.capacity *= 0.8 {
+					enough = l.capacity
+				}
+				if enough == 0 {
+					t.Fatalf("the first capacity, %.0f %s/s, is too low", l.capacity, l.unit)
+				}
+				t.Logf("idle: %.0f %s/s; lowest capacity: %.0f", idle, l.unit, enough)
+			})
+		}
+	}
+}
+
+// alwaysRecovers reports whether five clusters recover from an outage. It stores the idle traffic of the last one in *idle.
+func (l layout) alwaysRecovers(t *testing.T, idle *float64) bool {
+	var err error
+	for run := 0; run < 5 && err == nil; run++ {
+		l.play(t, func(c *cluster) {
+			outage(c)
+			_, err = c.recovery(2 * time.Minute)
+			*idle = c.idle
+		})
+	}
+	return err == nil
+}
