@@ -91,7 +91,7 @@ func (w world) read(host int, key string, oldest int) {
 
 // TestChaos reads and writes through random hosts under random faults. A host that is up must answer every read. Once
 // the faults have ended, no read may be older than an invalidation whose sender is still running. After a minute, no
-// read may be stale at all.
+// read may be stale at all, the nodes must be idle and healthy, and a new invalidation must reach every host.
 func TestChaos(t *testing.T) {
 	const hosts, keys = 4, 8
 	seeds := 3
@@ -155,11 +155,28 @@ func TestChaos(t *testing.T) {
 			}
 		}
 
-		s.RunFor(time.Minute)
+		var nodes []*grapevine.Node
+		for host := range hosts {
+			nodes = append(nodes, w.App(host).Node)
+		}
+		s.RunFor(time.Minute - idleTime) // invalidations and idle connections of calls expire
+		awaitIdle(s, nodes)
 		for i := range keys {
 			key := fmt.Sprint("key", i)
 			latest, _ := w.db.state(key)
 			w.read(i%hosts, key, latest)
+		}
+
+		for host := range hosts {
+			w.read(host, "key0", 0) // caches the value that the write replaces
+		}
+		version := w.db.write("key0")
+		if err := changed.Publish(s.Context(), w.App(0), []byte("key0")); err != nil {
+			s.Fatal(err)
+		}
+		s.RunFor(writeTime)
+		for host := range hosts {
+			w.read(host, "key0", version)
 		}
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/recoverytest"
 )
 
 // A ticket is a request that names its intended caller and callee, and is unique for the pair.
@@ -44,6 +45,7 @@ func (l *ledger) record(t ticket, err error) {
 // 1,000 seeds.
 func TestChaos(t *testing.T) {
 	const size, hubs, operations = 5, 3, 150
+	const workFor = 22 * time.Second
 	punch := calls.NewMethod("punch", gossip.JSON[ticket](), gossip.JSON[ticket](), &calls.Options{MaxConcurrent: 3})
 	seeds := 6
 	if testing.Short() {
@@ -89,7 +91,7 @@ func TestChaos(t *testing.T) {
 			if rnd.IntN(2) == 0 {
 				timeout = time.Hour
 			}
-			s.At(time.Duration(rnd.Int64N(int64(22*time.Second))), func() {
+			s.At(time.Duration(rnd.Int64N(int64(workFor))), func() {
 				if !c.Up(int(t.From) - 1) {
 					return
 				}
@@ -127,7 +129,11 @@ func TestChaos(t *testing.T) {
 				}()
 			})
 		}
-		s.RunFor(45 * time.Second)
+		s.RunFor(workFor + time.Second)
+		s.Quiet()
+		nodes := recoverytest.Of(s, c, func(n *node) *gossip.Gossip { return n.Gossip })
+		must(s, nodes.AwaitIdle())
+		s.RunFor(max(45*time.Second-s.Now(), 0))
 		if n := running.Load(); n != 0 {
 			s.Fatalf("%d calls have not returned", n)
 		}
@@ -137,6 +143,7 @@ func TestChaos(t *testing.T) {
 					i, c.App(i).Members(), err)
 			}
 		}
+		must(s, nodes.CheckWrites("recovered:"))
 
 		l.mu.Lock()
 		defer l.mu.Unlock()

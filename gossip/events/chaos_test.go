@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/testutil/recoverytest"
 )
 
 // TestChaos lets every host publish and subscribe while hosts crash and the network fails. The rings are small and
@@ -30,9 +31,14 @@ func TestChaos(t *testing.T) {
 		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) *chaosApp { return newChaosApp(h, l) })
 		s.Chaos(fault.Chaos{Profile: fault.Realistic, Within: publishFor, Max: 20 * time.Second})
 		s.Quiet()
-		s.RunFor(publishFor + 90*time.Second - min(s.Now(), publishFor))
+		s.RunFor(max(publishFor-s.Now(), 0))
+		end := s.Now() + 90*time.Second
+		nodes := recoverytest.Of(s, c, func(a *chaosApp) *gossip.Gossip { return a.g })
+		if err := nodes.AwaitIdle(); err != nil {
+			s.Error(err)
+		}
+		s.RunFor(end - s.Now())
 		l.mu.Lock()
-		defer l.mu.Unlock()
 		for _, con := range l.all {
 			var g *gossip.Gossip
 			if l.consumers[con.host] == con {
@@ -42,6 +48,10 @@ func TestChaos(t *testing.T) {
 				s.Errorf("subscriber on host %d since %v: %v", con.host, con.since, err)
 			}
 		}
+		l.mu.Unlock()
+		if err := nodes.CheckWrites(recoveredPrefix); err != nil {
+			s.Error(err)
+		}
 	})
 	t.Log(total)
 	if total["event"] == 0 || total["missed"] == 0 {
@@ -49,7 +59,10 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-const publishFor = 40 * time.Second
+const (
+	publishFor      = 40 * time.Second
+	recoveredPrefix = "recovered:" // prefix of the keys that are written after the faults
+)
 
 // A message says which run of which host published it, and is numbered from 1 within that run.
 type message struct{ Host, Run, N int }
@@ -91,7 +104,7 @@ func newChaosApp(h *gossiptest.Host, l *ledger) *chaosApp {
 	cfg := h.Config()
 	switch h.Index() {
 	case 0:
-		cfg.KeepInfos = []string{events.KeyPrefix}
+		cfg.KeepInfos = []string{events.KeyPrefix, recoveredPrefix}
 	case 1:
 		cfg.Store = nil
 	}

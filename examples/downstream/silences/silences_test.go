@@ -42,7 +42,7 @@ func (s *server) Run(ctx context.Context) error {
 }
 
 // TestSilencesOutliveEverything changes silences on five servers during random faults, including a simultaneous
-// restart of all servers. Afterward, every server must have the latest version of every silence.
+// restart of all servers. Afterward, every server must have the latest version of every silence, and be healthy.
 func TestSilencesOutliveEverything(t *testing.T) {
 	seeds := 100
 	if testing.Short() {
@@ -72,12 +72,13 @@ func TestSilencesOutliveEverything(t *testing.T) {
 		s.RunFor(20 * time.Second)
 		c.Converged(10*time.Second, func(s *server) any { return s.All() })
 		mu.Lock()
-		defer mu.Unlock()
 		for id, at := range set {
 			if got := c.App(0).All()[id]; got.Updated.Before(at) {
 				s.Errorf("silence %s has version %v, but was last set at %v", id, got.Updated, at)
 			}
 		}
+		mu.Unlock()
+		checkRecovery(s, c)
 	})
 }
 

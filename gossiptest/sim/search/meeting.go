@@ -38,9 +38,11 @@ const (
 // least one resolver in each component returns a node in another component or the load-balanced address.
 //
 // Meet returns the first [check.Violation], for example if the components have not merged an hour later.
-func Meet(seed uint64) (Meeting, error) {
+func Meet(seed uint64) (Meeting, error) { return new(meeting).run(seed) }
+
+func (m *meeting) run(seed uint64) (Meeting, error) {
 	g := rand.New(rand.NewPCG(seed, 0x6d656574))
-	m := meeting{Rand: g, n: 4 + g.IntN(maxMeeting-3)}
+	m.Rand, m.n = g, 4+g.IntN(maxMeeting-3)
 	m.s = sim.New(sim.Options{Nodes: m.n + deadNodes, Seed: seed, Batch: batchTime})
 	m.checker = check.Watch(m.s)
 	m.Nodes, m.Balanced = m.n, g.IntN(4) == 0

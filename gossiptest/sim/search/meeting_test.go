@@ -18,7 +18,10 @@ func TestMeet(t *testing.T) {
 	n := count("meetings", *meetings, 2)
 	for i := range n {
 		seed := *base + uint64(i)
-		m, err := search.Meet(seed)
+		m, network, err := search.MeetOn(seed)
+		if err == nil {
+			err = checkRecovery(network, meetingDials)
+		}
 		if err != nil {
 			t.Errorf("seed %d: %v: %v", seed, m, err)
 		}

@@ -272,6 +272,11 @@ func Seeds(base uint64, n int) Summary { return SeedsOf(Draw, base, n) }
 // schedules in parallel, so draw must be safe for concurrent use. After a failure, it starts no more seeds but
 // finishes the ones in progress, so the summary may contain several failures.
 func SeedsOf(draw func(seed uint64) Schedule, base uint64, n int) Summary {
+	return seedsOf(Run, draw, base, n)
+}
+
+// seedsOf is like SeedsOf, but simulates each schedule with the given function.
+func seedsOf(simulate func(Schedule) (Result, error), draw func(seed uint64) Schedule, base uint64, n int) Summary {
 	type done struct {
 		res Result
 		err error
@@ -289,7 +294,7 @@ func SeedsOf(draw func(seed uint64) Schedule, base uint64, n int) Summary {
 				if i >= n {
 					return
 				}
-				res, err := Run(draw(base + uint64(i)))
+				res, err := simulate(draw(base + uint64(i)))
 				all[i] = done{res, err}
 				if err != nil {
 					failed.Store(true)

@@ -12,14 +12,15 @@ var (
 	seeds = flag.Int("seeds", defaultSeeds, "`number` of seeds of TestSeeds, TestOutages and TestCongestion; with -v and 1, they print the schedule")
 )
 
-// trySeeds runs draw's schedules for the seeds that the flags select, and checks that none violates a rule.
+// trySeeds runs draw's schedules for the seeds that the flags select, and checks that none violates a rule, and that
+// every cluster recovers.
 func trySeeds(t *testing.T, draw func(uint64) search.Schedule) search.Summary {
 	t.Helper()
 	if *seeds == 1 {
 		s := draw(*base)
 		t.Logf("\n%v", &s)
 	}
-	sum := search.SeedsOf(draw, *base, count("seeds", *seeds, 2))
+	sum := search.SeedsWith(runAndRecover, draw, *base, count("seeds", *seeds, 2))
 	for _, f := range sum.Failures {
 		t.Errorf("%v\nreplay it: go test -count=1 -v -run='^%s$' ./gossiptest/sim/search -base=%d -seeds=1", f.Err, t.Name(), f.Schedule.Seed)
 	}

@@ -12,9 +12,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/recoverytest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
+
+// recoveredWord follows the prefix in the keys that checkRecovery writes.
+const recoveredWord = "recovered:"
 
 // An app wraps a node and keeps running after the node stops. A node may stop on its own with a duplicate ID after
 // its disk has been copied, and the simulator must not treat that as the application exiting.
@@ -57,6 +62,8 @@ type cluster struct {
 	log     []string
 	err     error // the first violated guarantee
 
+	jumpsEnd time.Duration // when the last clock is correct again
+
 	churned     int                  // number of sessions and jobs so far
 	hasJobs     bool                 // whether there has been a job
 	sessionEnds map[string]time.Time // when each session would have expired
@@ -66,7 +73,7 @@ type cluster struct {
 	restamped error
 }
 
-// execute runs a plan, and then checks that all nodes converge once all faults have ended.
+// execute runs a plan, and then checks that all nodes converge and recover once all faults have ended.
 func execute(s *gossiptest.Sim, p plan) *cluster {
 	s.MaxSteps(5_000_000)
 	c := &cluster{plan: p, sim: s, backups: map[int]*disk{}, began: time.Now(), sessionEnds: map[string]time.Time{}}
@@ -89,7 +96,47 @@ func execute(s *gossiptest.Sim, p plan) *cluster {
 		c.start(i)
 	}
 	c.settle()
+	c.checkRecovery()
 	return c
+}
+
+// checkRecovery checks that the cluster becomes idle and healthy, and that it replicates and persists new writes.
+func (c *cluster) checkRecovery() {
+	if c.err != nil {
+		return
+	}
+	if c.jumpsEnd > c.sim.Now() {
+		c.run(c.jumpsEnd - c.sim.Now())
+		c.settle()
+	}
+	nodes := recoverytest.Of(c.sim, c.hosts, func(a *app) *gossip.Gossip { return a.Gossip })
+	nodes.Ping = ping
+	if c.err == nil {
+		c.err = nodes.AwaitIdle()
+	}
+	for _, prefix := range keepSets[0] {
+		if c.err == nil {
+			c.err = nodes.CheckWrites(prefix + recoveredWord)
+		}
+	}
+	c.checkStoresStore()
+}
+
+// checkStoresStore checks that the writes of checkRecovery are on the disks, and not only reported to be. It crashes all nodes, and
+// runs one at a time, so that no peer can supply a write.
+func (c *cluster) checkStoresStore() {
+	for i := range c.nodes {
+		c.crash(i)
+	}
+	for i, n := range c.nodes {
+		c.start(i)
+		for _, prefix := range n.disk.keep {
+			if got := nodetest.CountInfos(c.hosts.App(i).Gossip, prefix+recoveredWord); got != len(c.nodes) {
+				c.fail(i, fmt.Errorf("recovery: %d of %d new writes under %q have survived a crash", got, len(c.nodes), prefix))
+			}
+		}
+		c.crash(i)
+	}
 }
 
 func (c *cluster) newApp(h *gossiptest.Host) *app {
@@ -158,7 +205,7 @@ func (c *cluster) view(i int) view {
 	v := view{}
 	for _, prefix := range keepSets[0] {
 		for key, info := range c.hosts.App(i).Infos(prefix) {
-			if isChurn(key) {
+			if isChurn(key) || strings.HasPrefix(key, prefix+recoveredWord) {
 				continue
 			}
 			if !slices.Contains(keys, key) {
@@ -324,6 +371,7 @@ func (c *cluster) do(s step) {
 		c.skew += 2 * by // doubled, because a node that has corrected for the jump is off again when the clock jumps back
 		by *= time.Duration(s.pick%2*2 - 1)
 		c.logf("n%d has its clock off by %s for %s", i, days(by), days(s.span))
+		c.jumpsEnd = max(c.jumpsEnd, c.sim.Now()+s.span)
 		c.sim.Faults(fault.Fault{Kind: fault.Clock, At: c.sim.Now(), For: s.span, Nodes: []int{i}, Amount: by.Seconds()})
 	case doWait:
 		c.run(s.span)

@@ -93,6 +93,7 @@ func runDeployPlan(s *gossiptest.Sim, plan deployPlan) *fleet {
 	f.checkQuietAtLimit()
 	f.settle()
 	f.checkQuiet()
+	f.checkHealth()
 	f.stopAll()
 	f.checkCalls()
 

@@ -1,7 +1,7 @@
 // Package modeltest contains two model-based, black-box tests. Each generates a plan from a seed, runs it in virtual
 // time, and compares what the nodes report with an oracle. The oracles must stay independent of the implementation.
-// They use the public API, and know nothing about digests, origins, handovers or the disk format. The one use of an
-// internal package is to ask a node for the key of its share of a counter.
+// They use the public API, and know nothing about digests, origins, handovers or the disk format. Apart from test helpers,
+// the one use of an internal package is to ask a node for the key of its share of a counter.
 //
 // # Durability
 //
@@ -20,6 +20,9 @@
 //   - Connected nodes converge.
 //   - A clean restart does not change the entries that the node persists.
 //   - A node returns only values that were written, with the timestamps that their writers first reported.
+//
+// Each plan ends with the checks of package recoverytest, whose times count in the scaled ping intervals. The last writes must then
+// survive a crash of all nodes.
 //
 // # Deploys
 //
@@ -108,6 +111,7 @@
 //     has dropped entries, or whose seeds include a stuck pod. Every feature works on every pod.
 //   - A pod that cannot hold an entry says so in its Status.
 //   - The idle cluster is quiet, both while it exceeds a limit and after room has been made.
+//   - At the end of the plan, no other field of Status reports a problem. A new write is on every pod and disk within 4.5 s.
 //   - All pods can shut down together within two seconds, in addition to two seconds for handing over shared keys.
 //
 // # Running the tests

@@ -80,6 +80,8 @@ const (
 	failedWrite   = "a Write fails although the store works"
 	deletedIndex  = "an index is deleted"
 	leakedChunk   = "a chunk below the index outlasts a start, or one above it outlasts a write"
+	noRecovery    = "Write keeps failing after the faults have ended"
+	busyStore     = "Check keeps making extra calls after the faults have ended"
 )
 
 // A process uses a DB as package persist does, and checks the results against the promises.
@@ -91,6 +93,7 @@ type process struct {
 	all, changed map[string]*core.Record
 	mustRewrite  bool
 	isUnmixed    bool // whether the current code has run the whole history
+	isRunning    bool // whether the process has started, and has not begun its last write
 	problems     []string
 }
 
@@ -136,6 +139,7 @@ func (p *process) start(start startFunc) bool {
 	}
 	p.mustRewrite = len(p.damaged) > 0
 	p.check(!p.mustRewrite, falseDamage)
+	p.isRunning = true
 	return true
 }
 
@@ -155,6 +159,7 @@ func (p *process) set(key string, size int) {
 // write changes some keys, and persists all changes since the last write that succeeded.
 func (p *process) write(kind rune) {
 	p.writes++
+	p.isRunning = kind != appendLast
 	for key, rec := range p.all {
 		if strings.HasPrefix(key, "brief") && rec.State == wire.Live {
 			p.set(key, -1)
@@ -186,7 +191,8 @@ func (p *process) write(kind rune) {
 	if db, ok := p.db.(*infodb.DB); ok && db.MustClaim() {
 		err = db.Claim(context.Background(), p.now(), owner.Cluster, 0)
 	}
-	if err == nil {
+	if err == nil || isRewrite && errors.Is(err, infodb.ErrLost) { // only a rewrite can end the loss that has stopped the claim
+		p.check(err == nil, falseAlarm)
 		err = p.db.Write(context.Background(), p.now(), owner.Cluster, 0, recs, isRewrite)
 	}
 	switch couldRead := len(p.store.unreadable) == 0; {

@@ -110,6 +110,7 @@ type faultyStore struct {
 
 	isCrashed       bool
 	hasDeletedIndex bool
+	calls           calls
 
 	// These fields describe the current start or Write.
 	unreadable     []string // the keys whose Get fails
@@ -118,6 +119,9 @@ type faultyStore struct {
 	wasRead        []string // the keys with pending writes that a Get has read
 	hasShownChange bool     // whether two Gets of one key have had different results
 }
+
+// calls counts the calls of Get, and those of Put and Delete.
+type calls struct{ reads, writes int }
 
 // An event is a line of the report of a failed history.
 type event struct{ what, key, value string }
@@ -223,6 +227,7 @@ func (s *faultyStore) read(key string) string {
 }
 
 func (s *faultyStore) Get(_ context.Context, key string) ([]byte, error) {
+	s.calls.reads++
 	if s.isCrashed || slices.Contains(s.unreadable, key) {
 		return nil, errFault
 	}
@@ -261,6 +266,7 @@ func (s *faultyStore) Delete(_ context.Context, key string) error {
 }
 
 func (s *faultyStore) write(op, key, value, fault string) error {
+	s.calls.writes++
 	if fault == "" {
 		s.log = append(s.log, event{op, key, value})
 		s.cells[key] = cell{value: value}

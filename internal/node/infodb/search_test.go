@@ -43,7 +43,7 @@ var beginnings = []string{"", "aaa", "aa", "l"}
 // It checks every start and Write for the problems that search_process_test.go lists. If a Get has returned the result of a
 // failed write, and that result vanishes again, it excuses a false report of damage, loss or another process, and a
 // leftover chunk. storage.Store states those limits.
-// It never excuses a lost entry, or one that returns.
+// It never excuses a lost entry, or one that returns. Every state must also pass checkRecovery.
 func TestStoreFaults(t *testing.T) { searchAll(t, []int{current}, nil) }
 
 // TestStoreFaultsAcrossReleases is like TestStoreFaults, but an earlier release runs the first or the last processes. These
@@ -101,12 +101,13 @@ func searchAll(t *testing.T, from, to []int) {
 
 // A search visits every state that a store can have between two processes. A run is the life of one process.
 type search struct {
-	from    int   // the release with which the current history has begun
-	to      []int // the releases with which it may end
-	code    map[int]startFunc
-	visited map[uint64]bool // by state.hash
-	running map[uint64]bool // the processes whose further writes have been tried, by process.hash
-	seed    maphash.Seed
+	from      int   // the release with which the current history has begun
+	to        []int // the releases with which it may end
+	code      map[int]startFunc
+	visited   map[uint64]bool // by state.hash
+	running   map[uint64]bool // the processes whose further writes have been tried, by process.hash
+	recovered map[uint64]bool // the states without faults from which a new process has recovered, by state.hash
+	seed      maphash.Seed
 
 	runs, excused, leftOut int
 	counts                 map[string]int     // by problem
@@ -115,7 +116,7 @@ type search struct {
 
 func newSearch(to []int) *search {
 	s := &search{to: to, code: map[int]startFunc{current: startCurrent},
-		visited: map[uint64]bool{}, running: map[uint64]bool{},
+		visited: map[uint64]bool{}, running: map[uint64]bool{}, recovered: map[uint64]bool{},
 		seed: maphash.MakeSeed(), counts: map[string]int{}, examples: map[string][]event{}}
 	maps.Copy(s.code, released())
 	return s
@@ -174,6 +175,7 @@ func (s *search) explore(before state, history []event) {
 			s.record(problems, history)
 		}
 		if len(problems) == 0 || slices.Equal(problems, []string{deletedIndex}) { // go on, to show what the deletion leads to
+			s.checkRecovery(p, history)
 			s.explore(after, history)
 		}
 	}
@@ -181,12 +183,17 @@ func (s *search) explore(before state, history []event) {
 
 // isNew adds hash to seen, and reports whether it was not there yet.
 func (s *search) isNew(seen map[uint64]bool, hash uint64) bool {
-	if s.from == 9 {
-		hash++ // run treats the histories of this release differently
-	}
-	wasSeen := seen[hash]
-	seen[hash] = true
+	wasSeen := seen[s.keyOf(hash)]
+	seen[s.keyOf(hash)] = true
 	return !wasSeen
+}
+
+// keyOf returns the key for a hash in the maps of s.
+func (s *search) keyOf(hash uint64) uint64 {
+	if s.from == 9 {
+		return hash + 1 // run treats the histories of this release differently
+	}
+	return hash
 }
 
 // record counts the problems of the last run of history.
