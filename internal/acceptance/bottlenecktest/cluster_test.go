@@ -44,6 +44,8 @@ type layout struct {
 	capacity float64 // per second
 	unit     unit
 
+	allSeeds bool // every node is a seed, as behind one DNS name
+	aliases  bool // the seeds are given by other addresses than they advertise
 	hasSites bool // only the traffic between two sites is limited; see betweenSites
 	dialOnly bool // all nodes but the seeds are dial-only
 	release  int  // an earlier release that some nodes run, or 0
@@ -52,10 +54,26 @@ type layout struct {
 
 func (l layout) String() string {
 	name := fmt.Sprintf("%d_nodes_%.0f_%s", l.nodes, l.capacity, l.unit)
+	if l.aliases {
+		name += "_aliases"
+	}
 	if l.release != 0 {
 		name += fmt.Sprint("_release_", l.release)
 	}
 	return name
+}
+
+func (l layout) seedList() (list []string) {
+	for i := range l.nodes {
+		seed := network + ":" + nameOf(i)
+		if l.aliases {
+			seed += "-alias" // numberOf ignores the suffix
+		}
+		if i < seeds || l.allSeeds {
+			list = append(list, seed)
+		}
+	}
+	return list
 }
 
 // A cluster is a running layout.
@@ -124,10 +142,7 @@ func (c *cluster) start(first, end int) {
 		if err != nil {
 			return err
 		}
-		cfg := nodeConfig{name: nameOf(i), isDialOnly: c.dialOnly && i >= seeds, ping: c.ping, dial: c.dial}
-		for seed := range seeds {
-			cfg.seeds = append(cfg.seeds, network+":"+nameOf(seed))
-		}
+		cfg := nodeConfig{name: nameOf(i), seeds: c.seedList(), isDialOnly: c.dialOnly && i >= seeds, ping: c.ping, dial: c.dial}
 		cfg.transport, err = c.listen(c.t.Context(), transport.MakeAddr(network, cfg.name), streamtransport.Options{TLS: keys.TLS()})
 		if err != nil {
 			return err

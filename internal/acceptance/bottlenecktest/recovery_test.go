@@ -62,6 +62,15 @@ func TestOutage(t *testing.T) {
 	)
 }
 
+// If the seeds have other addresses than they advertise, the nodes probe them all after the outage (rule O14).
+func TestOutageWithManySeeds(t *testing.T) {
+	recovers(t, time.Minute, outage,
+		layout{nodes: 10, capacity: 500, unit: kilobits, allSeeds: true},
+		layout{nodes: 10, capacity: 600, unit: kilobits, allSeeds: true, aliases: true},
+		layout{nodes: 30, capacity: 3000, unit: kilobits, allSeeds: true, aliases: true},
+	)
+}
+
 // An outage of a few seconds ends before the dials time out, or even before the links do. After a minute, the nodes suspect all members.
 func TestOutagesOfOtherLengths(t *testing.T) {
 	t.Parallel()

@@ -30,10 +30,7 @@ func (o *Overlay) sparingJoins(seeds []wire.Addr) []wire.Addr {
 	for m := range o.members.all() {
 		advertised[m.Addr], advertised[m.Addr.AsSeed()] = true, true
 	}
-	isKnown := func(a wire.Addr) bool {
-		h := o.history[a]
-		return advertised[a] || h != nil && h.node != 0
-	}
+	isKnown := func(a wire.Addr) bool { return advertised[a] || o.hasAnswered(a) }
 	if slices.ContainsFunc(o.dials, func(d *Dial) bool { return d.Reason == wire.Join && isKnown(d.Addr) }) {
 		return slices.DeleteFunc(seeds, isKnown)
 	}
