@@ -34,9 +34,14 @@ func (o *Overlay) sparingJoins(seeds []wire.Addr) []wire.Addr {
 	if slices.ContainsFunc(o.dials, func(d *Dial) bool { return d.Reason == wire.Join && isKnown(d.Addr) }) {
 		return slices.DeleteFunc(seeds, isKnown)
 	}
-	// Half of the joins go to members, or dead seeds could keep the node from ever dialing one.
-	if members := o.joinableMembers(); len(members) > 0 && (len(seeds) == 0 || o.rng.IntN(2) == 0) {
-		return members
+	// Half of the joins go to the other members, or dead seeds could keep the node from ever dialing one.
+	isSeed := make(map[wire.Addr]bool, len(seeds))
+	for _, a := range seeds {
+		isSeed[a] = true
+	}
+	others := slices.DeleteFunc(o.joinableMembers(), func(a wire.Addr) bool { return isSeed[a] || isSeed[a.AsSeed()] })
+	if len(others) > 0 && (len(seeds) == 0 || o.rng.IntN(2) == 0) {
+		return others
 	}
 	return seeds
 }
