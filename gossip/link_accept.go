@@ -108,7 +108,7 @@ func (g *Gossip) noticeFromTransport(n *plugin.Notice) {
 	if n.Err == nil {
 		level = slog.LevelInfo
 	}
-	g.report(nodelog.Event{Level: level, Text: n.Text, Err: n.Err})
+	g.report(nodelog.Event{Level: level, Text: n.Text, Variant: n.Variant, Err: n.Err})
 }
 
 // outageError returns why the Transport cannot be dialed, if it has reported an outage that has not ended.

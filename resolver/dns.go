@@ -25,8 +25,8 @@ type Options struct {
 	// Port is the default port for addresses and SRV records that do not specify one; see [ParseWith]. If it is
 	// zero, a missing port is an error.
 	Port int
-	// Own is the address of the node's transport. If it is set, [ParseWith] also accepts the text form of any address
-	// in the same network, such as "ws:10.0.0.1:7946"; see [transport.Addr.MarshalText].
+	// Own is the address of the node's transport. If it is set, [ParseWith], [File] and [HTTP] also accept the text form
+	// of any address in the same network, such as "ws:10.0.0.1:7946"; see [transport.Addr.MarshalText].
 	Own transport.Addr
 }
 
@@ -62,7 +62,7 @@ func (o *Options) dnsResolver() *net.Resolver {
 // If the name does not exist or has no addresses, Resolve returns an error wrapping a [net.DNSError] whose
 // IsNotFound is true. The standard library does not distinguish the two cases.
 func DNS(hostport string, opts *Options) (Resolver, error) {
-	l := list{port: opts.port()}
+	l := list{opts: opts}
 	if err := l.add("dns=" + hostport); err != nil {
 		return nil, fmt.Errorf("resolver for DNS name %q: %w", hostport, err)
 	}

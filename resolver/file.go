@@ -25,8 +25,9 @@ var errEmpty = errors.New("empty")
 //	10.0.0.1:7946
 //	db.example:7946  # all addresses of the name
 //
-// Each line holds one address in the syntax of [Parse], either bare or of kind tcp, unix, dns or lb. Blank lines
-// are ignored, and a "#" at the start of a line or after whitespace begins a comment. The file may instead contain
+// Each line holds one address in the syntax of [Parse], either bare or of kind tcp, unix, dns or lb. If
+// Options.Own is set, a line may also be an address in the same network, such as "broker:node-1". Blank lines are
+// ignored, and a "#" at the start of a line or after whitespace begins a comment. The file may instead contain
 // a JSON array of such addresses. It may have a byte-order mark or be encoded as UTF-16, and must not exceed 1 MiB.
 //
 // If the file is missing or has an invalid line, Resolve returns an error that names the file and the line. An
@@ -81,7 +82,7 @@ func (f *file) read() (*list, error) {
 	if len(data) == 0 {
 		return nil, errEmpty
 	}
-	l, err := parseList(data, f.opts.port())
+	l, err := parseList(data, f.opts)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", f.path, err)
 	}

@@ -70,7 +70,7 @@ func newHTTP(address string, opts *Options) (Resolver, error) {
 				defer t.CloseIdleConnections()
 			}
 		}
-		l, err := get(ctx, &client, u, opts.port())
+		l, err := get(ctx, &client, u, opts)
 		if err != nil && proxy != "" {
 			err = fmt.Errorf("through the proxy %s: %w", proxy, err)
 		}
@@ -126,8 +126,8 @@ func checkRedirect(to *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// get fetches and parses the address list at u. The argument port is the default for addresses without a port.
-func get(ctx context.Context, client *http.Client, u *url.URL, port string) (list, error) {
+// get fetches and parses the address list at u. The options may be nil.
+func get(ctx context.Context, client *http.Client, u *url.URL, opts *Options) (list, error) {
 	ctx, cancel := lookup.WithoutDeadline(ctx)
 	defer cancel()
 	ctx, stop := context.WithTimeout(ctx, requestTimeout)
@@ -153,7 +153,7 @@ func get(ctx context.Context, client *http.Client, u *url.URL, port string) (lis
 	if err != nil {
 		return list{}, err
 	}
-	return parseList(data, port)
+	return parseList(data, opts)
 }
 
 // Handler returns an HTTP handler that serves the addresses of r as text, one per line, for resolvers of kind
@@ -195,6 +195,6 @@ func entry(a transport.Addr) (string, bool) {
 			text = a.String()
 		}
 	}
-	l, err := parseList([]byte(text), "")
+	l, err := parseList([]byte(text), nil)
 	return text, err == nil && len(l.addrs) == 1 && l.addrs[0] == a
 }

@@ -24,7 +24,7 @@ const (
 
 // A list holds parsed addresses, and host names that still have to be resolved.
 type list struct {
-	port  string // the default port; if it is empty, an address without a port is an error
+	opts  *Options // for the default port and the node's own network; may be nil
 	addrs []transport.Addr
 	names []name
 }
@@ -37,9 +37,13 @@ type name struct {
 	dialable bool
 }
 
-// add parses spec and adds it to the list. The spec has the syntax of [Parse], and must be a bare address or of
-// kind tcp, unix, lb or dns.
+// add parses spec and adds it to the list. The spec has the syntax of [Parse], and must be a bare address, an
+// address in the network of Options.Own, or of kind tcp, unix, lb or dns.
 func (l *list) add(spec string) error {
+	if addr, ok := l.opts.ownNetwork(spec); ok {
+		l.addrs = append(l.addrs, addr)
+		return nil
+	}
 	kind, address, ok := strings.Cut(spec, "=")
 	if !ok {
 		kind, address = "", spec
@@ -59,10 +63,10 @@ func (l *list) add(spec string) error {
 	case ok && kind != "tcp" && kind != "lb" && kind != "dns":
 		return fmt.Errorf("%w %q: a list allows dns, lb, tcp and unix", ErrKind, kind)
 	}
-	address = addPort(address, l.port)
+	address = addPort(address, l.opts.port())
 	host, port, err := splitHostPort(address)
 	if err != nil {
-		return err
+		return fmt.Errorf("%w%s", err, l.opts.ownForm())
 	}
 	if host == "" && kind == "dns" {
 		return errors.New("no host")
@@ -115,9 +119,9 @@ func isPort(text string) bool {
 }
 
 // parseList parses the contents of a file or HTTP response: either one address per line or a JSON array of strings.
-// The argument port is the default for addresses without a port.
-func parseList(data []byte, port string) (list, error) {
-	l := list{port: port}
+// The options may be nil.
+func parseList(data []byte, opts *Options) (list, error) {
+	l := list{opts: opts}
 	if len(data) > maxList {
 		return l, fmt.Errorf("more than %d bytes", maxList)
 	}

@@ -1,6 +1,8 @@
 package resolver_test
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -30,6 +32,20 @@ func TestParseOwnNetwork(t *testing.T) {
 		}
 		if (err != nil) != tt.want.IsZero() || err == nil && !slices.Equal(got, []transport.Addr{tt.want}) {
 			t.Errorf("with Own %v, %q resolves to %v, %v, want %v", tt.own, tt.spec, got, err, tt.want)
+		}
+	}
+}
+
+func TestFileInOwnNetwork(t *testing.T) {
+	own := transport.MakeAddr("broker", "self")
+	path := filepath.Join(t.TempDir(), "seeds")
+	for _, text := range []string{"broker:node-1\nbroker:3\n", `["broker:node-1", "broker:3"]`} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		got, err := resolver.File(path, &resolver.Options{Own: own}).Resolve(t.Context())
+		if want := []transport.Addr{transport.MakeAddr("broker", "node-1"), transport.MakeAddr("broker", "3")}; !slices.Equal(got, want) {
+			t.Errorf("%q resolves to %v, %v, want %v", text, got, err, want)
 		}
 	}
 }

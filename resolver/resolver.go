@@ -181,6 +181,15 @@ func (o *Options) ownNetwork(spec string) (addr transport.Addr, ok bool) {
 	return addr, !isPort(addr.String()) || !strings.Contains(o.Own.String(), ":")
 }
 
+// ownForm returns the end of an error message that shows the form of an address in the network of Options.Own. It returns ""
+// for the networks that every spec can name.
+func (o *Options) ownForm() string {
+	if o == nil || o.Own.IsZero() || o.Own.Network() == "tcp" || o.Own.Network() == "unix" {
+		return ""
+	}
+	return fmt.Sprintf("; write an address for this node's transport like its own, %q", o.Own.Network()+":"+o.Own.String())
+}
+
 func parse(spec string, opts *Options) (Resolver, error) {
 	if addr, ok := opts.ownNetwork(spec); ok {
 		return Static(addr), nil
@@ -195,7 +204,7 @@ func parse(spec string, opts *Options) (Resolver, error) {
 	case kind == "http-lb":
 		return newHTTP(address, opts)
 	}
-	l := list{port: opts.port()}
+	l := list{opts: opts}
 	if err := l.add(spec); errors.Is(err, ErrKind) {
 		return nil, fmt.Errorf("%w %q: want dns, file, http-lb, lb, srv, tcp or unix", ErrKind, kind)
 	} else if err != nil {

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -290,6 +292,7 @@ type transportTrial struct {
 	ts      []transport.Transport
 	earlier []socket               // the sockets that were open before the harness created ts
 	refused atomic.Pointer[string] // describes the first connection that a transport refused, if any
+	notices sync.Map               // maps the text of each plugin.Notice of a problem to a description of the first
 }
 
 // use makes ts the transports under test. If Accept fails on one that is open, the case quotes acceptRule.
@@ -307,11 +310,17 @@ func (tr *transportTrial) counted(ts []transport.Transport) (all []transport.Tra
 }
 
 // watchRefusals records the first connection that any of the transports refuses, if they implement
-// transport.Refuser.
+// transport.Refuser, and the first problem of each kind that they report.
 func (tr *transportTrial) watchRefusals(ts []transport.Transport) {
 	for i, t := range ts {
 		if r, ok := plugin.As[transport.Refuser](t); ok {
 			r.OnRefused(func(from transport.Addr, err error) {
+				if notice := (*plugin.Notice)(nil); errors.As(err, &notice) {
+					if notice.Err != nil {
+						tr.notices.LoadOrStore(notice.Text, fmt.Sprintf("transport %d reported: %v", i, notice))
+					}
+					return
+				}
 				s := fmt.Sprintf("transport %d refused a connection from %s: %v", i, from, err)
 				tr.refused.CompareAndSwap(nil, &s)
 			})
@@ -319,18 +328,25 @@ func (tr *transportTrial) watchRefusals(ts []transport.Transport) {
 	}
 }
 
-// addRefusal appends the first refused connection to a case's error, because the refusal may be the cause of the
-// failure.
+// addRefusal appends the first refused connection and the reported problems to a case's error, because they may be the cause of
+// the failure.
 func (tr *transportTrial) addRefusal(err error) error {
-	refused := tr.refused.Load()
-	if err == nil || refused == nil {
+	var lines []string
+	for _, line := range tr.notices.Range {
+		lines = append(lines, line.(string))
+	}
+	slices.Sort(lines)
+	if refused := tr.refused.Load(); refused != nil {
+		lines = append(lines, *refused)
+	}
+	if err == nil || len(lines) == 0 {
 		return err
 	}
 	if hang := (*hangError)(nil); errors.As(err, &hang) {
-		hang.summary += "\n" + *refused
+		hang.summary += "\n" + strings.Join(lines, "\n")
 		return err
 	}
-	return fmt.Errorf("%w\n%s", err, *refused)
+	return fmt.Errorf("%w\n%s", err, strings.Join(lines, "\n"))
 }
 
 // pair opens a link from transport i to transport j and returns both of its ends.

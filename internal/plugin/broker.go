@@ -13,6 +13,9 @@ type Notice struct {
 	Text string // the log message; constant for each kind of notice
 	Err  error  // nil if the notice reports the end of a problem
 
+	// Variant distinguishes notices with the same Text for the rate limit of the log. It must have only a few values.
+	Variant string
+
 	// OutageOver is nil unless the problem keeps all peers from dialing the transport. It is closed when that has ended.
 	OutageOver <-chan struct{}
 }

@@ -52,8 +52,11 @@ type endpoint struct {
 	session  *session      // the latest connection to the broker, or attempt at one
 	outage   *outage       // nil while that connection works
 	pingTime time.Duration // the round-trip time of the latest ping
+	load     load          // of Conn.Publish
 
-	strayAt, unpublishedAt, twinAt instant // when the next notice of each kind is allowed
+	unusable []transport.Addr // the addresses that reportUnusable has reported
+
+	strayAt, unpublishedAt, twinAt, slowAt instant // when the next notice of each kind is allowed
 }
 
 func newEndpoint(addr transport.Addr, b Broker) *endpoint {
@@ -126,15 +129,12 @@ func (e *endpoint) Close() error {
 // dial opens a stream to the inbox that to names. During an outage it waits as usual, because a node backs off after each
 // failed dial, and would notice the end of the outage later.
 func (e *endpoint) dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
-	if to.Network() != e.addr.Network() {
-		return nil, fmt.Errorf("the address is in the network %q, but this node is in %q", to.Network(), e.addr.Network())
-	}
-	if !isName(to.String()) {
-		return nil, errBadName
-	}
-
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	if err := e.checkPeer(to); err != nil {
+		e.reportUnusable(to, err)
+		return nil, err
+	}
 	if e.ctx.Err() != nil {
 		return nil, net.ErrClosed
 	}
@@ -155,6 +155,20 @@ func (e *endpoint) dial(ctx context.Context, to transport.Addr) (net.Conn, error
 		return nil, c.err
 	}
 	return c, nil
+}
+
+// checkPeer returns an error if to can never be dialed. Such an address is usually a mistyped seed.
+func (e *endpoint) checkPeer(to transport.Addr) error {
+	var err error
+	switch {
+	case to.Network() != e.addr.Network():
+		err = fmt.Errorf("the address is in the network %q, but this node is in %q", to.Network(), e.addr.Network())
+	case !isName(to.String()):
+		err = errBadName
+	default:
+		return nil
+	}
+	return fmt.Errorf("%w; write each seed separately, as %s:NAME", err, e.addr.Network())
 }
 
 // deliver handles a message that has arrived through s.

@@ -26,8 +26,9 @@ type Broker struct {
 	// function copies the message, does not block, and may be called concurrently and at any time. The subscription may
 	// become active shortly after Connect has returned.
 	//
-	// A call may take up to 30 seconds. While it is reconnecting, the transport makes further calls beside one that is slow,
-	// and keeps the connection that it gets first. So do not let the calls wait for each other.
+	// A call may take up to 30 seconds. If the broker has several hosts, give each a timeout of a few seconds, so that a dead
+	// one leaves time for the others. While it is reconnecting, the transport makes further calls beside one that is slow, which
+	// get three seconds at first, and keeps the connection that it gets first. So do not let the calls wait for each other.
 	//
 	// The context has no deadline. It is canceled when the transport gives up the attempt, or just before it calls Close, so
 	// it also serves the goroutines of the connection. If Connect returns an error, it must release what it has acquired,
@@ -47,11 +48,15 @@ type Conn interface {
 	//
 	// The transport makes one call at a time, for all peers together. So Publish must not wait for a subscriber, but drop the
 	// message if an inbox is full or absent. It may block while the connection is busy. It should not wait for the reply of a
-	// distant broker, because the node could then send only one message in each round trip.
+	// distant broker, because the node could then send only one message in each round trip. The node warns if the calls take
+	// nearly all the time.
 	//
 	// After an error, the transport publishes a message to its own inbox, and discards the connection if that fails too.
 	// So Publish may return an error for an inbox that does not exist. To get an error of the subscription into the node's
 	// log, return it from every later call.
+	//
+	// The transport publishes to its own inbox at least every 20 seconds. If a server can become a replica that keeps its
+	// clients, check its role in those calls, and return an error to leave it.
 	Publish(inbox string, message []byte) error
 
 	// Close releases the connection. The transport calls it once, possibly during Publish, which it should unblock. Its

@@ -2,9 +2,14 @@ package msgtransport
 
 import (
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
+	"unicode"
 
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // These are the messages that the node logs for the transport. docs/reference/logs.md lists them.
@@ -13,6 +18,8 @@ const (
 	recoveryText    = "reconnected to the broker"
 	twinText        = "another process uses this node's inbox"
 	unpublishedText = "message not published"
+	slowText        = "publishing to the broker is too slow"
+	unusableText    = "address cannot be reached through the broker"
 	strayText       = "message from the broker ignored"
 )
 
@@ -23,6 +30,12 @@ const (
 	// noticeInterval is the least time between two notices of a kind that every message could cause.
 	noticeInterval = 10 * time.Second
 
+	// maxUnusable is the number of different addresses that reportUnusable reports.
+	maxUnusable = 8
+
+	// maxReasons is the number of different errors in one outage that the log shows without delay.
+	maxReasons = 4
+
 	// twinDelay is how long after the start a ping of another run may still come from the node's previous process.
 	twinDelay = 30 * time.Second
 )
@@ -31,6 +44,18 @@ const (
 type outage struct {
 	err  error // the latest failure
 	over chan struct{}
+
+	reasons []string // the texts of its first errors, without their digits, which are mostly ports and times
+}
+
+// variant returns the plugin.Notice.Variant for err. The node limits the log lines of each variant separately, so that
+// repeated errors do not hide a new one.
+func (o *outage) variant(err error) string {
+	reason := strings.Join(strings.FieldsFunc(err.Error(), unicode.IsDigit), "")
+	if !slices.Contains(o.reasons, reason) && len(o.reasons) < maxReasons {
+		o.reasons = append(o.reasons, reason)
+	}
+	return strconv.Itoa(slices.Index(o.reasons, reason))
 }
 
 func notice(text string, err error) *plugin.Notice { return &plugin.Notice{Text: text, Err: err} }
@@ -51,7 +76,7 @@ func (e *endpoint) reportOutage(err error) {
 		e.outage = &outage{over: make(chan struct{})}
 	}
 	e.outage.err = err
-	e.notify(&plugin.Notice{Text: outageText, Err: err, OutageOver: e.outage.over})
+	e.notify(&plugin.Notice{Text: outageText, Err: err, Variant: e.outage.variant(err), OutageOver: e.outage.over})
 }
 
 // The callers of the following methods hold e.mu.
@@ -66,6 +91,14 @@ func (e *endpoint) reportUnpublished(err error, now instant) {
 	if now >= e.unpublishedAt {
 		e.unpublishedAt = now + noticeInterval
 		e.notify(notice(unpublishedText, err))
+	}
+}
+
+// reportUnusable reports, once, an address that can never be dialed. The node does not log such a seed if another one works.
+func (e *endpoint) reportUnusable(to transport.Addr, err error) {
+	if len(e.unusable) < maxUnusable && !slices.Contains(e.unusable, to) {
+		e.unusable = append(e.unusable, to)
+		e.notify(notice(unusableText, fmt.Errorf("%q: %w", to.String(), err)))
 	}
 }
 

@@ -126,8 +126,10 @@ func (s *session) checkSize(ctx context.Context) error {
 			return err
 		}
 	}
-	return errors.New("small messages come back, but this one is dropped or altered")
+	return errSampleLost
 }
+
+var errSampleLost = errors.New("small messages come back, but this one is dropped or altered")
 
 // flush waits briefly until the broker has taken the queued messages, which a ping shows by returning after them.
 func (s *session) flush() {

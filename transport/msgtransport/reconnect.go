@@ -27,20 +27,38 @@ func (e *endpoint) start(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	s, err := e.connect(ctx, maxConnectTimeout)
+	s, took, err := e.connectFirst(ctx)
 	if err != nil {
 		return err
 	}
-	took := e.now() // excludes the time for a backlog
-	if err := s.awaitPing(ctx, maxConnectTimeout); err != nil {
-		return err
+	err = s.checkSize(ctx)
+	if err != nil && err != errSampleLost && ctx.Err() == nil {
+		// The large message may have broken the connection, but so may any fault of the broker. Another connection tells which.
+		_ = s.end(err) // a mistake of Conn.Close recurs at the end of the next session
+		if s, took, err = e.connectFirst(ctx); err != nil {
+			return err
+		}
+		err = s.checkSize(ctx)
 	}
-	if err := s.checkSize(ctx); err != nil {
+	if err != nil && ctx.Err() != nil {
+		return explainWait(ctx, "wait for a large message to come back through the broker", err)
+	}
+	if err != nil {
 		return fmt.Errorf("test Broker.MaxMessage with a message of %d bytes: %w", e.broker.MaxMessage, err)
 	}
 	e.resume(s)
 	e.maintainer.Go(func() { e.maintain(s, took) })
 	return nil
+}
+
+// connectFirst returns a session for Listen through which a small message has come back, and how long it took to connect.
+func (e *endpoint) connectFirst(ctx context.Context) (s *session, took time.Duration, err error) {
+	start := e.now()
+	if s, err = e.connect(ctx, maxConnectTimeout); err != nil {
+		return nil, 0, err
+	}
+	took = e.now() - start // excludes the time for a backlog
+	return s, took, s.awaitPing(ctx, maxConnectTimeout)
 }
 
 // connect starts a session, and waits until Broker.Connect has succeeded. The caller must end the
@@ -54,7 +72,7 @@ func (e *endpoint) connect(ctx context.Context, timeout time.Duration) (*session
 		return s, explainWait(ctx, "connect to the broker", err)
 	}
 	if !s.isConnected() {
-		return s, fmt.Errorf("connect to the broker: no response within %v", timeout.Round(time.Second))
+		return s, fmt.Errorf("connect to the broker: %w within %v", errNoResponse, timeout.Round(time.Second))
 	}
 	return s, nil
 }
@@ -107,10 +125,20 @@ func (r *reconnector) replace(s *session, err error) *session {
 	e := r.e
 	defer func() { r.end(r.slow, errSuperseded) }()
 	downAt := e.now()
+	reason := err // the latest failure other than a timeout of Broker.Connect
 	for attemptAt := downAt; e.ctx.Err() == nil; {
-		e.reportOutage(err)
 		if r.slow != nil && r.slow.ctx.Err() != nil {
+			if late := context.Cause(r.slow.ctx); late != errSuperseded {
+				reason = late
+			}
 			r.end(r.slow, errSuperseded)
+		}
+		// Behind a dead first host, only the slow attempt learns why the others refuse, so timeouts must not hide that.
+		if !errors.Is(err, errNoResponse) {
+			reason = err
+			e.reportOutage(err)
+		} else {
+			e.reportOutage(fmt.Errorf("%w; before that: %w", err, reason))
 		}
 		if r.slow == nil && s.ctx.Err() == nil && !s.isConnected() {
 			r.keep(s, attemptAt)
@@ -132,7 +160,10 @@ func (r *reconnector) replace(s *session, err error) *session {
 	return nil
 }
 
-var errSuperseded = errors.New("another attempt to connect has replaced this one")
+var (
+	errSuperseded = errors.New("another attempt to connect has replaced this one")
+	errNoResponse = errors.New("no response")
+)
 
 // keep makes s, which began at the given time, the slow attempt.
 func (r *reconnector) keep(s *session, start instant) {

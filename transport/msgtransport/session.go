@@ -168,6 +168,9 @@ func (s *session) publish(conn Conn) error {
 func (s *session) take() (_ outgoing, ok bool) {
 	s.e.mu.Lock()
 	defer s.e.mu.Unlock()
+	if s.publishedAt != never {
+		s.e.notePublish(s.publishedAt, s.e.now())
+	}
 	s.publishedAt = never
 	for s.ctx.Err() == nil {
 		now := s.e.now()
