@@ -45,7 +45,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if h, ok := cfg.Host.(startingHost); ok {
 		return h.StartNode(ctx, cfg)
 	}
-	n := &Node{simulated: cfg.Host != nil, transport: cfg.Transport, closed: make(chan struct{})}
+	n := &Node{simulated: cfg.Host != nil, isCustom: cfg.Transport != nil, transport: cfg.Transport, closed: make(chan struct{})}
 	n.isScheduled = n.simulated || simhook.Of(cfg.Clock) != nil
 	hasReturned := false
 	defer func() {
@@ -63,14 +63,16 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		if closeErr != nil && n.stopGossip != nil && errors.Is(err, gossip.ErrStopped) {
 			err, closeErr = closeErr, nil // the node stopped by itself, and Close has returned the reason
 		}
-		return nil, fmt.Errorf("grapevine: start: %w%s", errors.Join(err, closeErr), hint(err))
+		return nil, fmt.Errorf("grapevine: start: %w%s", errors.Join(err, closeErr), n.hint(err))
 	}
 	return n, nil
 }
 
 // hint names the field to check for an error that comes from a lower layer, or returns "".
-func hint(err error) string {
+func (n *Node) hint(err error) string {
 	switch {
+	case n.isCustom && (endpoint.IsMismatch(err) || errors.Is(err, transport.ErrUnauthorized)):
+		return " (check the keys or certificates of Config.Transport)"
 	case endpoint.IsMismatch(err):
 		return " (check Config.Keys and Config.TLS); to turn encryption on or off node by node, see Config.AllowPlaintext"
 	case errors.Is(err, transport.ErrUnauthorized):

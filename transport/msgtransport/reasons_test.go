@@ -16,9 +16,12 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 var errPassword = errors.New("bus: wrong password")
@@ -192,4 +195,45 @@ func TestUnusableSeedShowsTheRightForm(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestDistantBroker checks the table of distances in docs/reference/brokers.md.
+func TestDistantBroker(t *testing.T) {
+	keys, err := transport.NewKeyring([]byte("a key that only this test knows"))
+	check(t, err)
+	for _, c := range []struct {
+		latency, ping, dial time.Duration
+		want                int
+	}{
+		{400 * time.Millisecond, 0, 0, 3},
+		{time.Second, 0, 0, 1},
+		{2500 * time.Millisecond, 10 * time.Second, time.Minute, 3},
+	} {
+		bubble(t, c.latency.String(), func(t *testing.T) {
+			b := newBus(1, faults{latency: c.latency})
+			var last *node
+			for i := range 3 {
+				tr := listen(t, fmt.Sprint("n", i), b.broker(), &streamtransport.Options{TLS: keys.TLS()})
+				last = startNode(t, tr, uint64(i+1), func(cfg *gossip.Config) { cfg.Timers.Ping, cfg.Timers.Dial = c.ping, c.dial })
+			}
+			time.Sleep(3 * time.Minute)
+			if got := len(last.Members()); got != c.want {
+				t.Errorf("the last node has %d members, want %d", got, c.want)
+			}
+		})
+	}
+}
+
+func TestWrongKeyNamesTheTransport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBus(1, faults{latency: time.Millisecond})
+		startCluster(t, b, 1, 1)
+		keys, err := transport.NewKeyring([]byte("another key than that of the cluster"))
+		check(t, err)
+		_, err = grapevine.Start(t.Context(), grapevine.Config{
+			Cluster: "test", Name: "n", Seeds: []string{"bus:n0"}, Logger: slog.New(slog.DiscardHandler),
+			Transport: listen(t, "n", b.broker(), &streamtransport.Options{TLS: keys.TLS()}),
+		})
+		wantText(t, "the error of Start", err, "keys or certificates of Config.Transport")
+	})
 }
