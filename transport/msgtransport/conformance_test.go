@@ -2,10 +2,13 @@ package msgtransport_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
@@ -30,4 +33,25 @@ func TestConformance(t *testing.T) {
 func BenchmarkTransport(b *testing.B) {
 	bus := newBus(1, faults{})
 	conformance.BenchmarkTransport(b, bus.listen(b, "from"), bus.listen(b, "to"))
+}
+
+// An adapter that waits for a distant broker fails the suite by being too slow. The failure must say why.
+func TestSuiteNamesSlowPublish(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the case takes ten seconds to time out")
+	}
+	t.Parallel()
+	h := conformance.TransportHarness{Timeout: 10 * time.Second, New: func(t *testing.T, n int) (ts []transport.Transport) {
+		broker := newBus(1, faults{}).with(hooks{publish: func(conn msgtransport.Conn, inbox string, message []byte) error {
+			time.Sleep(200 * time.Millisecond)
+			return conn.Publish(inbox, message)
+		}})
+		for i := range n {
+			ts = append(ts, listen(t, fmt.Sprint("node-", i), broker, nil))
+		}
+		return ts
+	}}
+	cases := conformance.TransportCases(h)
+	i := slices.IndexFunc(cases, func(c conformance.TransportCase) bool { return c.Name == "many-links" })
+	wantText(t, "the failure", cases[i].Run(t, h), "reported: publishing to the broker is too slow")
 }
