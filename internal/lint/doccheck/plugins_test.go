@@ -11,7 +11,7 @@ func TestPluginsPage(t *testing.T) {
 	sources := []string{
 		"examples/meter/meter.go",
 		"examples/nats/store.go",
-		"examples/plugins/pgstore_test.go", "examples/plugins/redis.go",
+		"examples/plugins/guide_test.go", "examples/plugins/pgstore_test.go",
 		"gossip/example_new_test.go",
 		"gossiptest/conformance/capabilities_test.go",
 		"gossiptest/conformance/channels_test.go",
