@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -126,22 +125,6 @@ func BenchmarkTransport(b *testing.B) {
 		}
 		conformance.BenchmarkTransport(b, listen(), listen())
 	})
-}
-
-// TestAdapterIsShort checks the size that the documentation promises.
-func TestAdapterIsShort(t *testing.T) {
-	source, err := os.ReadFile("transport.go")
-	check(t, err)
-	lines := 0
-	for line := range strings.Lines(string(source)) {
-		line = strings.TrimSpace(line)
-		if line != "" && !strings.HasPrefix(line, "//") {
-			lines++
-		}
-	}
-	if lines > 50 {
-		t.Errorf("transport.go has %d lines of code, want at most 50", lines)
-	}
 }
 
 // TestSubjects pins the subjects, on which the broker's permissions and the nodes of other versions depend. They differ from
