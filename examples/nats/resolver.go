@@ -1,13 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
+	"net"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -23,20 +25,16 @@ const (
 	seedTTL         = 30 * time.Second // how long the address of a dead node remains
 	refreshInterval = seedTTL / 3
 	requestTimeout  = 5 * time.Second
-	maxStreamBytes  = 1 << 20 // about 10,000 addresses; beyond that, the stream keeps those that were refreshed last
-	maxAddrLength   = 512     // in bytes; the broker closes a connection that uses a very long subject
+	leaveAfter      = 10 * time.Second // how long JetStream may be unavailable on one server; outlasts most elections
+	maxStreamBytes  = 1 << 20          // about 10,000 addresses; beyond that, the stream keeps those that were refreshed last
+	maxAddrLength   = 512              // in bytes; the broker closes a connection that uses a very long subject
 )
 
 // errCodeNotClustered is the code with which a server that is not part of a cluster refuses more than one replica.
 const errCodeNotClustered jetstream.ErrorCode = 10074
 
 // errResolverURL replaces the errors that would quote a URL, which may contain a password.
-var errResolverURL = errors.New("connect to NATS: want URLs of the form nats://[USER:PASSWORD@]HOST:PORT, with special characters escaped")
-
-// resolverURLs matches a list of URLs in which no password can be mistaken for a host or a port, which the error of a dial
-// would quote. In each URL, credentials must not contain '/', '?', '#' or ',', and the rest may have only one colon outside of
-// square brackets.
-var resolverURLs = regexp.MustCompile(`^(((^|\s*\w+://)([^/?#,]*@)?)?(\[[^@,]*\])?[^@,:]*:?[^@,:]*(,|$))*$`)
+var errResolverURL = errors.New("want URLs of the form nats://[USER:PASSWORD@]HOST:PORT, with special characters escaped")
 
 // Resolver is a [resolver.Watcher] that lists the addresses that nodes have registered with a NATS broker. The broker needs
 // JetStream. A Resolver works with any transport, and is safe for concurrent use.
@@ -54,20 +52,36 @@ type Resolver struct {
 	prefix  string // "grapevine.CLUSTER.seed."
 	changes string // the subject on which nodes say that they have changed the stream
 	wg      sync.WaitGroup
+
+	// The client reports errors to handlers, whereas a request only times out or finds no connection. These fields keep the
+	// errors for explain. They are reset by each reconnection.
+	mu            sync.Mutex
+	serverErr     error     // the last reason that a server has given; also reset by a request that succeeds
+	networkErr    error     // the last failure to reach a server, which must not hide the reason of another server
+	unavailableAt time.Time // since when JetStream has been unavailable on this connection, or zero
 }
 
 var _ resolver.Watcher = (*Resolver)(nil)
 
-// OpenResolver connects to the broker at urls, which is one URL or a list separated by commas. The options supply
-// credentials, TLS and the like. Errors do not quote the passwords in urls.
+// OpenResolver connects to the broker at urls, which is one URL or a list separated by commas, and must not be empty.
+// The options supply credentials, TLS and the like. Errors do not quote the passwords in urls.
+//
+// The resolver reconnects without limit, and waits for each server for [nats.Timeout], which is two seconds by default. It also
+// leaves a server on which JetStream stays unavailable.
 //
 // The resolver owns its connection, because it needs other settings than the defaults of the NATS client.
 func OpenResolver(urls, cluster string, options ...nats.Option) (*Resolver, error) {
 	if cluster == "" || len(cluster) > 64 || strings.ContainsAny(cluster, ".*>/\\ \t\r\n") {
 		return nil, fmt.Errorf("open a resolver for cluster %q: want a name of 1 to 64 bytes that is valid for a NATS stream", cluster)
 	}
-	if !resolverURLs.MatchString(urls) {
-		return nil, errResolverURL
+	servers, err := parseResolverURLs(urls)
+	if err != nil {
+		return nil, fmt.Errorf("connect to NATS: %w", err)
+	}
+	r := &Resolver{
+		stream:  "grapevine-" + cluster,
+		prefix:  "grapevine." + cluster + ".seed.",
+		changes: "grapevine." + cluster + ".seeds",
 	}
 	defaults := []nats.Option{
 		nats.ReconnectWait(500 * time.Millisecond),
@@ -75,29 +89,120 @@ func OpenResolver(urls, cluster string, options ...nats.Option) (*Resolver, erro
 		nats.FlusherTimeout(requestTimeout),
 	}
 	required := []nats.Option{
-		nats.MaxReconnects(-1), // the default gives up for good after 60 attempts
-		nats.IgnoreAuthErrorAbort(),
-		nats.ReconnectBufSize(-1), // the default would hold requests during an outage instead of failing them
+		nats.MaxReconnects(-1),      // the default gives up for good after 60 attempts
+		nats.IgnoreAuthErrorAbort(), // the default gives up for good when a server rejects the credentials twice
+		nats.ReconnectBufSize(-1),   // the default would hold requests during an outage instead of failing them
 	}
-	conn, err := nats.Connect(urls, slices.Concat(defaults, options, required)...)
-	if errors.As(err, new(*url.Error)) {
-		return nil, errResolverURL
+	options = slices.Concat(defaults, options, required)
+	if r.conn, err = nats.Connect(urls, append(options, r.addHandlers)...); err != nil {
+		return nil, fmt.Errorf("connect to NATS: %w", cmp.Or(diagnoseServers(servers, options), err))
 	}
-	if err != nil {
-		return nil, fmt.Errorf("connect to NATS: %w", err)
-	}
-	js, err := jetstream.New(conn)
-	if err != nil {
-		conn.Close()
+	if r.js, err = jetstream.New(r.conn); err != nil {
+		r.conn.Close()
 		return nil, fmt.Errorf("open JetStream: %w", err)
 	}
-	return &Resolver{
-		conn:    conn,
-		js:      js,
-		stream:  "grapevine-" + cluster,
-		prefix:  "grapevine." + cluster + ".seed.",
-		changes: "grapevine." + cluster + ".seeds",
-	}, nil
+	return r, nil
+}
+
+// parseResolverURLs parses a list of URLs. It rejects a list without a host, for which the client would choose localhost. It also
+// rejects each URL in which an unescaped character makes part of a password look like a host or a port, because the error of a
+// dial would quote that part.
+func parseResolverURLs(list string) (servers []*url.URL, err error) {
+	scheme := "nats"
+	for i, text := range strings.Split(list, ",") {
+		if text = strings.TrimSpace(text); text == "" {
+			continue
+		}
+		if !strings.Contains(text, "://") {
+			if i > 0 && strings.Contains(text, "@") { // the preceding comma may be part of the password
+				return nil, errResolverURL
+			}
+			text = scheme + "://" + text
+		}
+		u, err := url.Parse(text)
+		if err != nil || u.Hostname() == "" {
+			return nil, errResolverURL
+		}
+		isCutShort := strings.Contains(u.Path+u.RawQuery+u.Fragment, "@")                     // by '/', '?' or '#' in the password
+		lacksAtSign := strings.Contains(u.Hostname(), ":") && !strings.HasPrefix(u.Host, "[") // as in USER:PASSWORD:HOST:PORT
+		if isCutShort || lacksAtSign {
+			return nil, errResolverURL
+		}
+		servers = append(servers, u)
+		scheme = u.Scheme
+	}
+	if len(servers) == 0 {
+		return nil, fmt.Errorf("the URL is empty; %w", errResolverURL)
+	}
+	return servers, nil
+}
+
+// diagnoseServers tries each server of a list alone, and returns their errors. The client reports only the last error, so a
+// server that is down would hide that the others reject the password.
+func diagnoseServers(servers []*url.URL, options []nats.Option) error {
+	if len(servers) == 1 {
+		return nil
+	}
+	// As in nats.Connect, one URL that asks for TLS requires it of all servers.
+	if slices.ContainsFunc(servers, func(u *url.URL) bool { return u.Scheme == "tls" || u.Scheme == "wss" }) {
+		options = append(slices.Clip(options), nats.Secure())
+	}
+	var errs []error
+	for _, server := range servers {
+		if conn, err := nats.Connect(server.String(), options...); err != nil {
+			errs = append(errs, fmt.Errorf("server %s: %w", server.Host, err))
+		} else {
+			conn.Close()
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// addHandlers is a [nats.Option] that records the client's errors, and then calls the handlers that earlier options have set.
+func (r *Resolver) addHandlers(o *nats.Options) error {
+	caller := *o
+	o.AsyncErrorCB = func(conn *nats.Conn, sub *nats.Subscription, err error) {
+		r.record(err)
+		if caller.AsyncErrorCB != nil {
+			caller.AsyncErrorCB(conn, sub, err)
+		}
+	}
+	o.DisconnectedErrCB = func(conn *nats.Conn, err error) {
+		if err != nil {
+			r.record(err)
+		}
+		if caller.DisconnectedErrCB != nil {
+			caller.DisconnectedErrCB(conn, err)
+		} else if caller.DisconnectedCB != nil { // the client calls the older handler only in place of the newer one
+			caller.DisconnectedCB(conn)
+		}
+	}
+	o.ReconnectErrCB = func(conn *nats.Conn, err error) {
+		r.record(err)
+		if caller.ReconnectErrCB != nil {
+			caller.ReconnectErrCB(conn, err)
+		}
+	}
+	o.ReconnectedCB = func(conn *nats.Conn) {
+		r.mu.Lock()
+		r.serverErr, r.networkErr, r.unavailableAt = nil, nil, time.Time{}
+		r.mu.Unlock()
+		if caller.ReconnectedCB != nil {
+			caller.ReconnectedCB(conn)
+		}
+	}
+	return nil
+}
+
+// record keeps an error of the client for explain.
+func (r *Resolver) record(err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if errors.As(err, new(net.Error)) || errors.Is(err, io.EOF) || errors.Is(err, nats.ErrStaleConnection) {
+		r.networkErr = err
+	} else {
+		r.serverErr = err
+	}
 }
 
 // Close closes the connection. The addresses that have not been withdrawn expire. Close must not run concurrently with Register.
@@ -118,7 +223,7 @@ func (r *Resolver) Register(ctx context.Context, addr transport.Addr) (withdraw 
 	}
 	subject := r.prefix + base64.RawURLEncoding.EncodeToString(text)
 	if err := r.addFirst(ctx, subject); err != nil {
-		return nil, fmt.Errorf("register %s in stream %s: %w", text, r.stream, explain(err))
+		return nil, fmt.Errorf("register %s in stream %s: %w", text, r.stream, r.explain(err))
 	}
 
 	// Withdrawing does not cancel a refresh in progress, which could then overtake the removal.
@@ -133,7 +238,7 @@ func (r *Resolver) Register(ctx context.Context, addr transport.Addr) (withdraw 
 		stop()
 		<-stopped
 		if err := r.remove(background, subject); err != nil {
-			return fmt.Errorf("withdraw %s from stream %s: %w", text, r.stream, explain(err))
+			return fmt.Errorf("withdraw %s from stream %s: %w", text, r.stream, r.explain(err))
 		}
 		return nil
 	}, nil
@@ -148,8 +253,8 @@ func (r *Resolver) addFirst(ctx context.Context, subject string) (err error) {
 		if !isUnanswered {
 			break
 		}
-		if last := r.conn.LastError(); errors.Is(last, nats.ErrPermissionViolation) { // a denied request has no answer either
-			return fmt.Errorf("%w: %w", err, last)
+		if errors.Is(r.conn.LastError(), nats.ErrPermissionViolation) { // a denied request has no answer either
+			break
 		}
 	}
 	return err
@@ -157,7 +262,8 @@ func (r *Resolver) addFirst(ctx context.Context, subject string) (err error) {
 
 // add stores or refreshes an address. It tells the watchers only if the address may be new, because each of them reacts
 // with a lookup.
-func (r *Resolver) add(ctx context.Context, subject string, mayBeNew bool) error {
+func (r *Resolver) add(ctx context.Context, subject string, mayBeNew bool) (err error) {
+	defer func() { r.observe(err) }()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if mayBeNew {
@@ -211,7 +317,8 @@ func (r *Resolver) createStream(ctx context.Context, replicas int) error {
 	return err
 }
 
-func (r *Resolver) remove(ctx context.Context, subject string) error {
+func (r *Resolver) remove(ctx context.Context, subject string) (err error) {
+	defer func() { r.observe(err) }()
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	stream, err := r.js.Stream(ctx, r.stream)
@@ -232,7 +339,8 @@ func (r *Resolver) Resolve(ctx context.Context) ([]transport.Addr, error) {
 	go func() {
 		var err error
 		addrs, err = r.list(ctx)
-		done <- err
+		r.observe(err)
+		done <- r.explain(err)
 	}()
 
 	var err error
@@ -246,7 +354,7 @@ func (r *Resolver) Resolve(ctx context.Context) ([]transport.Addr, error) {
 	if ctx.Err() != nil {
 		err = ctx.Err()
 	}
-	return nil, fmt.Errorf("list the addresses in stream %s: %w", r.stream, explain(err))
+	return nil, fmt.Errorf("list the addresses in stream %s: %w", r.stream, err)
 }
 
 // list returns the addresses in a stable order, and skips the subjects that hold none.
@@ -276,7 +384,7 @@ func (r *Resolver) list(ctx context.Context) ([]transport.Addr, error) {
 }
 
 // Watch calls changed when a node registers or withdraws an address, within ten seconds when an address expires, and
-// after an outage of the broker. It outlasts the outage, so that the node need not wait for its backoff to end.
+// during and after an outage of the broker. It outlasts the outage, so that the node need not wait for its backoff to end.
 func (r *Resolver) Watch(ctx context.Context, changed func()) error {
 	sub, err := r.conn.Subscribe(r.changes, func(*nats.Msg) { changed() })
 	if err != nil {
@@ -286,15 +394,21 @@ func (r *Resolver) Watch(ctx context.Context, changed func()) error {
 
 	// No message says that an address has expired, and NATS may drop any message, so Watch also polls.
 	var last []transport.Addr
+	var lastFailure string
 	err = r.repeat(ctx, func(resumed bool) error {
 		addrs, err := r.Resolve(ctx)
 		if err != nil {
-			return err // the node's own lookups report it
+			// The node logs only the errors of its own lookups, and limits their rate. So ask for one lookup for each new error.
+			if ctx.Err() == nil && err.Error() != lastFailure {
+				changed()
+			}
+			lastFailure = err.Error()
+			return err
 		}
 		if resumed || !slices.Equal(addrs, last) {
 			changed()
 		}
-		last = addrs
+		last, lastFailure = addrs, ""
 		return nil
 	})
 	return fmt.Errorf("watch stream %s: %w", r.stream, err)
@@ -333,13 +447,53 @@ func (r *Resolver) repeat(ctx context.Context, f func(resumed bool) error) error
 	return nats.ErrConnectionClosed
 }
 
-// explain replaces the errors of the NATS client that do not name their cause.
-func explain(err error) error {
+// observe takes the result of a request, and reconnects if JetStream has been unavailable for leaveAfter.
+//
+// A server that is cut off from its cluster still answers the client's pings, so the client would stay on it although the other
+// servers work. Reconnecting also restores the subscription for replies, which the server cancels for good when it revokes the
+// permission.
+func (r *Resolver) observe(err error) {
+	refusal, isRefused := errors.AsType[*jetstream.APIError](err)
+	isUnavailable := isRefused && refusal.Code == 503 || errors.Is(err, context.DeadlineExceeded) ||
+		errors.Is(err, nats.ErrNoResponders) || errors.Is(err, jetstream.ErrNoStreamResponse)
+
+	mustLeave := false
+	r.mu.Lock()
 	switch {
-	case errors.Is(err, nats.ErrReconnectBufExceeded):
-		return errors.New("no connection to the NATS broker")
+	case err == nil:
+		r.serverErr, r.unavailableAt = nil, time.Time{}
+	case !isUnavailable:
+	case r.unavailableAt.IsZero():
+		r.unavailableAt = time.Now()
+	case time.Since(r.unavailableAt) >= leaveAfter:
+		mustLeave, r.unavailableAt = true, time.Time{}
+	}
+	r.mu.Unlock()
+
+	if mustLeave && r.conn.IsConnected() {
+		r.conn.ForceReconnect() // fails only if the resolver is closed
+	}
+}
+
+// explain adds the cause to the errors of the NATS client that do not name it.
+func (r *Resolver) explain(err error) error {
+	r.mu.Lock()
+	reason := cmp.Or(r.serverErr, r.networkErr)
+	r.mu.Unlock()
+
+	switch {
 	case errors.Is(err, nats.ErrNoResponders):
 		return errors.New("JetStream does not respond; start nats-server with -js")
+	case errors.Is(err, nats.ErrReconnectBufExceeded):
+		err = errors.New("no connection to the NATS broker")
+	case errors.Is(err, nats.ErrConnectionClosed):
+		reason = r.conn.LastError()
+	case errors.Is(err, context.DeadlineExceeded): // a denied request has no answer
+	default:
+		return err
 	}
-	return err
+	if reason == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %w", err, reason)
 }
