@@ -1,10 +1,15 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
+	"strings"
+	"syscall"
+	"time"
 
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/redis/go-redis/v9"
@@ -14,6 +19,10 @@ import (
 //
 // A write is durable only if Redis runs with "appendonly yes", "appendfsync always" and "maxmemory-policy noeviction".
 // Redis replicates asynchronously, so a failover can lose acknowledged writes even then.
+//
+// The store follows the primary. A replica rejects all its requests, including reads, with the error READONLY. The client
+// then discards the connection, and its next one goes to wherever the address leads by then. So replicas must keep the default
+// "replica-read-only yes".
 //
 // The whole store is one hash, and so lies in one slot of a Redis Cluster. The hash has a field "value:KEY" for each key,
 // and a field "version" that every write replaces. A write takes effect only if it names the current version. That keeps a
@@ -32,22 +41,43 @@ type Store struct {
 var _ storage.Store = (*Store)(nil)
 
 // NewStore returns a store in the Redis hash with the given key, such as "grapevine:shop:node-1". Each node needs a hash of
-// its own, but nodes may share a client. The client must read from the primary, and should have a read timeout, as it
-// does by default. The caller closes the client after the node has stopped.
+// its own, but nodes may share a client. The client should have a read timeout, as it does by default. The caller closes
+// the client after the node has stopped.
+//
+// A client of Redis Sentinel needs the following options. By default, one timeout of five seconds covers both the question to
+// a sentinel and the whole dial. A sentinel that has stopped responding uses up that time, so the client does not ask another.
+//
+//	redis.NewFailoverClient(&redis.FailoverOptions{
+//		MasterName:    name,
+//		SentinelAddrs: addrs,
+//		Dialer:        (&net.Dialer{Timeout: 2 * time.Second}).DialContext, // for each host; use a tls.Dialer for TLS
+//		DialTimeout:   time.Minute,                                         // for all hosts together
+//		DialerRetries: 1,
+//		MaxRetries:    -1, // the node repeats a call that has failed
+//	})
 func NewStore(client redis.Cmdable, hash string) *Store {
 	return &Store{client: client, hash: hash, turn: make(chan struct{}, 1)}
 }
 
+// noField is a field that the hash never has. Deleting it changes nothing, but is a write, which only a primary accepts.
+const noField = "none"
+
+// readScript returns the field ARGV[1] of the hash, but fails on a replica. A replica would answer a plain HGET with what may
+// be an old value. A node that restarts would take that value for its state, and later overwrite the newer one on the primary.
+const readScript = `
+redis.call('HDEL', KEYS[1], '` + noField + `')
+return redis.call('HGET', KEYS[1], ARGV[1])`
+
 // Get returns the value of key.
 func (s *Store) Get(ctx context.Context, key string) ([]byte, error) {
-	value, err := await(ctx, func() ([]byte, error) { return s.client.HGet(ctx, s.hash, "value:"+key).Bytes() })
+	value, err := s.eval(ctx, readScript, "value:"+key)
 	if errors.Is(err, redis.Nil) { // only this reply means that the key is missing, unlike an outage or LOADING
 		err = storage.ErrNotFound
 	}
 	if err != nil {
 		return nil, fmt.Errorf("get %q from the Redis hash %q: %w", key, s.hash, err)
 	}
-	return value, nil
+	return []byte(value), nil
 }
 
 // Put sets the value of key.
@@ -87,9 +117,7 @@ func (s *Store) write(ctx context.Context, command ...any) error {
 	for {
 		next := rand.Text() // unlike a counter, never repeats after Redis has lost data
 		args := append([]any{s.version, next}, command...)
-		version, err := await(ctx, func() (string, error) {
-			return s.client.Eval(ctx, writeScript, []string{s.hash}, args...).Text()
-		})
+		version, err := s.eval(ctx, writeScript, args...)
 		if err != nil {
 			return err
 		}
@@ -99,6 +127,50 @@ func (s *Store) write(ctx context.Context, command ...any) error {
 		}
 		// An earlier process or a failed write has changed the version.
 	}
+}
+
+// eval runs a script on the hash.
+func (s *Store) eval(ctx context.Context, script string, args ...any) (string, error) {
+	return await(ctx, func() (string, error) {
+		result, err := s.client.Eval(ctx, script, []string{s.hash}, args...).Text()
+		if redis.HasErrorPrefix(err, "MASTERDOWN") {
+			// With "replica-serve-stale-data no", a replica that has lost its primary refuses scripts with this error, after which
+			// the client keeps the connection. A plain write gets READONLY instead, and so makes the client discard it.
+			s.client.HDel(ctx, s.hash, noField)
+		}
+		if errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, io.EOF) {
+			if reason := s.refusal(ctx); reason != "" {
+				err = fmt.Errorf("%w; Redis refuses new connections: %s", err, reason)
+			}
+		}
+		return result, err
+	})
+}
+
+// refusal returns the error with which the server greets a new connection, or "" if it sends no error.
+//
+// At its limit of clients, Redis sends an error and closes the connection. The client takes that error for the reply of an old
+// server to HELLO, continues its handshake, and reports only a broken pipe.
+func (s *Store) refusal(ctx context.Context) string {
+	client, ok := s.client.(*redis.Client)
+	if !ok {
+		return ""
+	}
+	deadline := time.Now().Add(time.Second) // a healthy server says nothing
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	options := client.Options()
+	conn, err := options.Dialer(ctx, options.Network, options.Addr)
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	conn.SetDeadline(deadline)
+	line, _ := bufio.NewReader(io.LimitReader(conn, 256)).ReadString('\n')
+	if reason, isError := strings.CutPrefix(line, "-"); isError {
+		return strings.TrimSpace(reason)
+	}
+	return ""
 }
 
 // await returns the result of one request, or abandons the request when ctx is done. The Redis client does not interrupt a

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"strings"
 	"sync"
@@ -226,6 +227,35 @@ func TestFullRedis(t *testing.T) {
 	wantValue(t, s, "key", "old")
 	check(t, set(ctx, s, ""))
 	wantValue(t, s, "key", "")
+}
+
+// TestStoredFormat pins the fields of the hash, which stores of other versions have written and will read.
+func TestStoredFormat(t *testing.T) {
+	ctx := patient(t)
+	client := startRedis(t, t.TempDir()).connect(t)
+	check(t, client.HSet(ctx, "node", "version", "old", "value:none", "kept").Err())
+	s := NewStore(client, "node")
+	wantValue(t, s, "none", "kept")
+	check(t, set(ctx, s, "new"))
+	got, err := client.HGetAll(ctx, "node").Result()
+	check(t, err)
+	if want := map[string]string{"version": s.version, "value:none": "kept", "value:key": "new"}; !maps.Equal(got, want) {
+		t.Errorf("the hash is %q, want %q", got, want)
+	}
+}
+
+// TestRedisPermissions checks the permissions that the README lists.
+func TestRedisPermissions(t *testing.T) {
+	ctx := patient(t)
+	server := startRedis(t, t.TempDir())
+	check(t, server.connect(t).Do(ctx, "ACL", "SETUSER", "u", "on", ">p", "~node", "+eval", "+hget", "+hset", "+hdel", "+select").Err())
+	client := redis.NewClient(&redis.Options{Network: "unix", Addr: server.socket, Username: "u", Password: "p", DB: 1, ReadTimeout: patience})
+	defer client.Close()
+	s := NewStore(client, "node")
+	for _, value := range []string{"value", ""} {
+		check(t, set(ctx, s, value))
+		wantValue(t, s, "key", value)
+	}
 }
 
 // TestErrorsNameTheHash checks that an operator can find the Redis key that an error is about.
