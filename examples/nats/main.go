@@ -38,6 +38,13 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
+	// An empty URL usually comes from a variable that is not set, so it must not select the default.
+	flag.Visit(func(f *flag.Flag) {
+		if f.Value.String() == "" {
+			fmt.Fprintf(os.Stderr, "nats: -%s: the URL is empty; give a URL, or omit the flag\n", f.Name)
+			os.Exit(1)
+		}
+	})
 	logger := slog.New(slog.DiscardHandler)
 	if *verbose {
 		logger = slog.Default()

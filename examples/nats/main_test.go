@@ -87,6 +87,9 @@ func TestProgramErrors(t *testing.T) {
 		{"no JetStream", "-nats", "nats://" + plain, "start nats-server with -js"},
 		{"bad port", "-nats", "nats://user:secret@127.0.0.1:port", "-nats: want one URL"},
 		{"comma in password", "-nats", "nats://user:secret,@" + silent, "-nats: want one URL"},
+		{"empty broker URL", "-nats", "", "-nats: the URL is empty"},
+		{"empty Redis URL", "-redis", "", "-redis: the URL is empty"},
+		{"colon for at sign", "-nats", "nats://user:secret:" + silent, "-nats: want one URL"},
 		{"Redis hangs up", "-redis", "redis://:secret@" + hangsUp, "connect to Redis at " + hangsUp},
 		{"Redis is silent", "-redis", "redis://:secret@" + silent, "connect to Redis at " + silent},
 		{"no scheme", "-redis", "user:secret@" + silent, "-redis: want a URL"},
@@ -100,6 +103,14 @@ func TestProgramErrors(t *testing.T) {
 				t.Errorf("the program exits with status %d, and prints:\n%s\nwant status 1 and %q, without the password", status, got, c.want)
 			}
 		})
+	}
+}
+
+func TestHostOfNeedsHost(t *testing.T) {
+	for _, text := range []string{"", " ", "redis://", "redis://:6379", "redis://:secret@", "nats://user:secret@:4222"} {
+		if host, ok := hostOf(text); ok {
+			t.Errorf("hostOf(%q) = %q, want a refusal", text, host)
+		}
 	}
 }
 

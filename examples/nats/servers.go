@@ -91,13 +91,17 @@ func (s *servers) chooseStore(ctx context.Context, out io.Writer, redisURL strin
 }
 
 // hostOf returns the host and port of a URL. It rejects each URL whose password a client could quote in an error: one that
-// does not parse, and one in which an unescaped character makes the password look like a host, a path or a second URL.
+// does not parse, and one in which an unescaped character makes the password look like a host, a path or a second URL. It
+// also rejects a URL without a host, for which a client would choose localhost.
 func hostOf(text string) (host string, ok bool) {
 	u, err := url.Parse(text)
-	if err != nil || u.Host == "" || strings.Contains(text, ",") {
+	if err != nil || u.Hostname() == "" || strings.Contains(text, ",") {
 		return "", false
 	}
 	if strings.Contains(u.EscapedPath()+u.RawQuery+u.Fragment, "@") {
+		return "", false
+	}
+	if strings.Contains(u.Hostname(), ":") && !strings.HasPrefix(u.Host, "[") { // as in USER:PASSWORD:HOST:PORT
 		return "", false
 	}
 	return u.Host, true
