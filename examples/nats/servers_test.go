@@ -85,17 +85,20 @@ func startBrokerWith(t testing.TB, options *server.Options) *broker {
 }
 
 // startBrokerCluster starts n brokers with JetStream, and waits until they have formed a cluster.
-func startBrokerCluster(t testing.TB, n int) (brokers []*broker) {
+func startBrokerCluster(t testing.TB, n int, changes ...func(*server.Options)) (brokers []*broker) {
 	t.Helper()
 	routes := server.RoutesFromStr("nats://" + listenSilently(t).Addr().String()) // JetStream wants a route even for the first
 	for i := range n {
-		b := startBrokerWith(t, &server.Options{
+		options := &server.Options{
 			JetStream:  true,
 			ServerName: fmt.Sprint("server-", i),
 			Cluster:    server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: server.RANDOM_PORT},
 			Routes:     routes,
-		})
-		brokers = append(brokers, b)
+		}
+		for _, change := range changes {
+			change(options)
+		}
+		brokers = append(brokers, startBrokerWith(t, options))
 		routes = server.RoutesFromStr("nats://" + brokers[0].server.ClusterAddr().String())
 	}
 	eventually(t, func() error {

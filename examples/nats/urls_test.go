@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -93,6 +94,38 @@ func TestValidURLs(t *testing.T) {
 			if err := open(expanded, confine(addr)...); err != nil {
 				t.Errorf("the %s with %q returns %v, want no error", name, urls, err)
 			}
+		}
+	}
+}
+
+// TestEmptyURLs checks that no plugin falls back to the client's default server. The dialer reaches no address.
+func TestEmptyURLs(t *testing.T) {
+	for name, open := range openers {
+		for _, urls := range []string{"", " ", ",", " ,\n", "nats://", "nats://:4222", ":4222", "nats://user:secret@"} {
+			if err := open(urls, confine("nowhere")...); err == nil || !strings.Contains(err.Error(), "want URLs") {
+				t.Errorf("the %s with %q returns %v, want the form of a URL", name, urls, err)
+			}
+		}
+	}
+}
+
+// TestDeadServerHidesNoReason checks that the error has the reason of the first server, although the last one is unreachable.
+func TestDeadServerHidesNoReason(t *testing.T) {
+	addr := startBrokerWith(t, &server.Options{Authorization: "token"}).server.Addr().String()
+	for name, open := range openers {
+		err := open("nats://secret@"+addr+",nats://secret@dead.test:4222", confine(addr)...)
+		if text := fmt.Sprint(err); !strings.Contains(text, "Authorization Violation") || strings.Contains(text, "secret") {
+			t.Errorf("the %s returns %v, want the server's reason without the token", name, err)
+		}
+	}
+}
+
+// TestOneTLSURLSecuresAll checks that a plugin does not use a plain server of a list in which another URL asks for TLS.
+func TestOneTLSURLSecuresAll(t *testing.T) {
+	addr := startBrokerWith(t, &server.Options{}).server.Addr().String()
+	for name, open := range openers {
+		if err := open("nats://"+addr+",tls://dead.test:4222", confine(addr)...); !errors.Is(err, nats.ErrSecureConnWanted) {
+			t.Errorf("the %s returns %v, want ErrSecureConnWanted", name, err)
 		}
 	}
 }
