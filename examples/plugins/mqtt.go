@@ -1,39 +1,127 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
+	"errors"
 	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
 
 	mqtt "github.com/eclipse/paho.mqtt.golang"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 )
 
+// mqttHostTimeout is the time for each of several servers. The client's default is 30 seconds, so a first server that does
+// not respond would use up the time of every call of Connect.
+const mqttHostTimeout = 5 * time.Second
+
 // MQTT returns an MQTT broker for [msgtransport.Listen]. Each node subscribes to the topic grapevine/CLUSTER/INBOX, so the
 // name of the cluster must not contain the wildcards '+' and '#'. If opts has a client ID, each node needs its own.
+//
+// A node uses the first server of opts that accepts its subscription. Nodes can end up on different servers, so the
+// servers must pass messages to each other, as those of a clustered broker do.
 //
 // Messages have QoS 0, because msgtransport retransmits those that are lost.
 func MQTT(opts *mqtt.ClientOptions, cluster string) msgtransport.Broker {
 	options := *opts
+	// msgtransport reconnects. The client's own attempts would hide the server's reason for a refusal.
+	options.SetAutoReconnect(false).SetConnectRetry(false)
 	// Version 4 is MQTT 3.1.1. A fallback to 3.1 would report a wrong password as a rejected client ID.
-	options.SetAutoReconnect(false).SetProtocolVersion(4)
+	options.SetProtocolVersion(4)
+	options.Store = nil // calls of Connect overlap, so each client needs its own
+
 	return msgtransport.Broker{Connect: func(ctx context.Context, inbox string, deliver func([]byte)) (msgtransport.Conn, error) {
-		c := mqttConn{ctx: ctx, client: mqtt.NewClient(&options), prefix: "grapevine/" + cluster + "/"}
-		if err := c.open(c.prefix+inbox, deliver); err != nil {
-			c.Close()
-			return nil, err
+		servers := mqttServers(ctx, options)
+		if len(servers) == 0 { // AddBroker ignores a URL that it cannot parse
+			return nil, errors.New("the MQTT options have no valid URL of a broker")
 		}
-		return c, nil
+		// The client could try the servers itself, but would report only the last error, and would not stop when ctx is canceled.
+		var errs []error
+		for _, server := range servers {
+			c := &mqttConn{prefix: "grapevine/" + cluster + "/"}
+			err := c.open(ctx, server, c.prefix+inbox, deliver, len(servers) > 1)
+			if err == nil {
+				return c, nil
+			}
+			c.Close()
+			errs = append(errs, mqttError(server.Servers[0], err))
+			if ctx.Err() != nil {
+				break
+			}
+		}
+		return nil, errors.Join(errs...)
 	}}
 }
 
-type mqttConn struct {
-	ctx    context.Context // canceled when msgtransport no longer needs the connection
-	client mqtt.Client
-	prefix string
+// mqttServers returns the options for each server. A name with several IP addresses counts as several servers, because
+// the client would always use the first one that accepts a connection, even if that server hangs.
+func mqttServers(ctx context.Context, options mqtt.ClientOptions) (servers []mqtt.ClientOptions) {
+	resolver := cmp.Or(cmp.Or(options.Dialer, new(net.Dialer)).Resolver, net.DefaultResolver)
+	for _, u := range options.Servers {
+		server := options
+		server.Servers = []*url.URL{u}
+		var ips []string
+		needsName := slices.Contains([]string{"ws", "wss", "unix"}, u.Scheme) || options.CustomOpenConnectionFn != nil
+		if !needsName {
+			ips, _ = resolver.LookupHost(ctx, u.Hostname()) // after an error, the client tries the name and reports why
+		}
+		if len(ips) <= 1 {
+			servers = append(servers, server)
+			continue
+		}
+		server.TLSConfig = cmp.Or(options.TLSConfig, new(tls.Config)).Clone() // has no effect on a scheme without TLS
+		server.TLSConfig.ServerName = cmp.Or(server.TLSConfig.ServerName, u.Hostname())
+		for _, ip := range ips {
+			resolved := *u
+			resolved.Host = net.JoinHostPort(ip, u.Port())
+			server.Servers = []*url.URL{&resolved}
+			servers = append(servers, server)
+		}
+	}
+	return servers
 }
 
-// open connects to the broker, and subscribes to topic.
-func (c mqttConn) open(topic string, deliver func([]byte)) error {
+// mqttError adds the server's address to err. An unescaped '/', '?' or '#' ends a password early, and its start is then
+// taken for the port. The error for such a URL has neither the address nor err, which may quote the address.
+func mqttError(u *url.URL, err error) error {
+	if strings.Contains(u.Opaque+u.EscapedPath()+u.RawQuery+u.EscapedFragment(), "@") {
+		return errors.New("the details are hidden, because the URL has an ambiguous '@': percent-encode special characters")
+	}
+	return fmt.Errorf("%s: %w", cmp.Or(u.Host, u.Path), err)
+}
+
+type mqttConn struct {
+	client mqtt.Client
+	prefix string
+
+	ctx  context.Context // canceled when the connection ends, with the first error as its cause
+	fail context.CancelCauseFunc
+}
+
+// open connects to the only server of options, and subscribes to topic.
+func (c *mqttConn) open(ctx context.Context, options mqtt.ClientOptions, topic string, deliver func([]byte), hasTimeout bool) error {
+	c.ctx, c.fail = context.WithCancelCause(ctx)
+	if hasTimeout {
+		timer := time.AfterFunc(mqttHostTimeout, func() { c.fail(fmt.Errorf("no response within %v", mqttHostTimeout)) })
+		defer timer.Stop()
+		// The client cannot be interrupted while it connects, so only its own timeout releases the socket.
+		dialer := *cmp.Or(options.Dialer, new(net.Dialer)) // SetConnectTimeout would change the caller's
+		options.SetDialer(&dialer).SetConnectTimeout(mqttHostTimeout + time.Second)
+	}
+	onLost := options.OnConnectionLost
+	options.SetConnectionLostHandler(func(client mqtt.Client, err error) {
+		c.fail(fmt.Errorf("the connection was lost: %w", err)) // in MQTT 3.1.1, a server cannot say why it disconnects
+		if onLost != nil {
+			onLost(client, err)
+		}
+	})
+	c.client = mqtt.NewClient(&options)
+
 	if err := c.wait(c.client.Connect()); err != nil {
 		return err
 	}
@@ -45,21 +133,31 @@ func (c mqttConn) open(topic string, deliver func([]byte)) error {
 	return err
 }
 
-func (c mqttConn) Publish(inbox string, message []byte) error {
-	return c.wait(c.client.Publish(c.prefix+inbox, 0, false, message))
+// Publish waits until the message has been written to the socket. With QoS 0, the server sends no reply.
+func (c *mqttConn) Publish(inbox string, message []byte) error {
+	err := c.wait(c.client.Publish(c.prefix+inbox, 0, false, message))
+	if err != nil && !c.client.IsConnectionOpen() {
+		// The client says only "not Connected", and passes the reason to the handler a moment later.
+		select {
+		case <-c.ctx.Done():
+		case <-time.After(time.Second):
+		}
+	}
+	return cmp.Or(context.Cause(c.ctx), err)
 }
 
-func (c mqttConn) Close() error {
+func (c *mqttConn) Close() error {
+	c.fail(net.ErrClosed)
 	c.client.Disconnect(100) // waits for at most 100 ms
 	return nil
 }
 
-// wait returns the result of an operation, or abandons the operation when the context is canceled.
-func (c mqttConn) wait(token mqtt.Token) error {
+// wait returns the result of an operation, or abandons the operation when the connection ends.
+func (c *mqttConn) wait(token mqtt.Token) error {
 	select {
 	case <-token.Done():
 		return token.Error()
 	case <-c.ctx.Done():
-		return c.ctx.Err()
+		return context.Cause(c.ctx)
 	}
 }
