@@ -1,14 +1,18 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"regexp"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
@@ -21,9 +25,12 @@ import (
 //
 // A write waits for its commit to be flushed, even if synchronous_commit is off. The server must have fsync on, as it does
 // by default. A failover to an asynchronous standby can still lose acknowledged writes.
+//
+// The store neither reads nor writes on a read-only server, because a standby may lack the latest writes.
 type PostgresStore struct {
-	pool *pgxpool.Pool
-	name string
+	pool   *pgxpool.Pool
+	detour atomic.Pointer[pgxpool.Pool] // replaces pool for a while after a failover, and is nil otherwise; see startDetour
+	name   string
 
 	// turn is a lock for which a writer can stop waiting. Without it, concurrent writes would invalidate each other's
 	// version, and a large one might never succeed.
@@ -33,9 +40,23 @@ type PostgresStore struct {
 
 var _ storage.Store = (*PostgresStore)(nil)
 
-// postgresTimeout limits each request. A node sets no deadline, so a connection that has stopped responding would
-// otherwise block all later writes.
-const postgresTimeout = 10 * time.Second
+const (
+	// postgresTimeout limits each request. A node sets no deadline, so a connection that has stopped responding would
+	// otherwise block all later writes.
+	postgresTimeout = 10 * time.Second
+
+	// A detour allows this much time for each host, and for a request, which may have to try all hosts.
+	detourHostTimeout = 5 * time.Second
+	detourTimeout     = 30 * time.Second
+
+	// detourLifetime is how long the store uses a detour before it tries the caller's pool again.
+	detourLifetime = 5 * time.Minute
+)
+
+var (
+	errStoreTimeout  = errors.New("no response")
+	errStoreReadOnly = errors.New("the server is read-only, so it is not the primary")
+)
 
 // createTablesSQL needs the privilege CREATE only if the tables are missing. It takes a lock because IF NOT EXISTS fails
 // when two nodes create a table concurrently.
@@ -49,15 +70,17 @@ DO $$ BEGIN
 END $$`
 
 // OpenPostgresStore returns the store with the given name, such as "shop/node-1", and creates the tables if necessary.
-// Each node needs a name of its own, but nodes may share a pool. The pool must connect to the primary. The caller closes
-// the pool after the node has stopped.
+// Each node needs a name of its own, but nodes may share a pool. The caller closes the pool after the node has stopped.
+//
+// If the pool leads to a server that is read-only or does not respond, the store resets the pool, and looks for the
+// primary among the pool's hosts with connections of its own, which it closes after about five minutes. A failover is
+// faster if the pool's URL has connect_timeout=3 and target_session_attrs=read-write. A pool from [pgxpool.New2] needs
+// these parameters, because the store only resets it.
 //
 // PostgreSQL's index limits the name and a key to about 2,700 bytes together.
 func OpenPostgresStore(ctx context.Context, pool *pgxpool.Pool, name string) (*PostgresStore, error) {
 	s := &PostgresStore{pool: pool, name: name, turn: make(chan struct{}, 1)}
-	var batch pgx.Batch
-	batch.Queue(createTablesSQL)
-	if err := s.send(ctx, &batch); err != nil {
+	if err := s.send(ctx, func(batch *pgx.Batch) { batch.Queue(createTablesSQL) }); err != nil {
 		return nil, fmt.Errorf("open the PostgreSQL store %q: %w", name, err)
 	}
 	return s, nil
@@ -66,15 +89,16 @@ func OpenPostgresStore(ctx context.Context, pool *pgxpool.Pool, name string) (*P
 // Get returns the value of key.
 func (s *PostgresStore) Get(ctx context.Context, key string) ([]byte, error) {
 	var value []byte
-	var batch pgx.Batch
-	query := batch.Queue(`SELECT value FROM grapevine_values WHERE store = $1 AND key = $2`, s.name, []byte(key))
-	query.QueryRow(func(row pgx.Row) error {
-		if err := row.Scan(&value); !errors.Is(err, pgx.ErrNoRows) {
-			return err
-		}
-		return nil // an error would make pgx discard the prepared statement
+	err := s.send(ctx, func(batch *pgx.Batch) {
+		value = nil // an earlier attempt may have read from a standby
+		query := batch.Queue(`SELECT value FROM grapevine_values WHERE store = $1 AND key = $2`, s.name, []byte(key))
+		query.QueryRow(func(row pgx.Row) error {
+			if err := row.Scan(&value); !errors.Is(err, pgx.ErrNoRows) {
+				return err
+			}
+			return nil // an error would make pgx discard the prepared statement
+		})
 	})
-	err := s.send(ctx, &batch)
 	if err == nil && value == nil { // an empty value is not nil
 		err = storage.ErrNotFound
 	}
@@ -137,12 +161,13 @@ func (s *PostgresStore) write(ctx context.Context, statement string, args ...any
 	}
 	for {
 		next := rand.Text() // unlike a counter, never repeats after the database has lost data
-		var batch pgx.Batch
-		batch.Queue(durableSQL)
-		query := batch.Queue(statement, append([]any{s.name, s.version, next}, args...)...)
 		var version string
-		query.QueryRow(func(row pgx.Row) error { return row.Scan(&version) })
-		if err := s.send(ctx, &batch); err != nil {
+		err := s.send(ctx, func(batch *pgx.Batch) {
+			batch.Queue(durableSQL)
+			query := batch.Queue(statement, append([]any{s.name, s.version, next}, args...)...)
+			query.QueryRow(func(row pgx.Row) error { return row.Scan(&version) })
+		})
+		if err != nil {
 			return err
 		}
 		s.version = version
@@ -153,18 +178,93 @@ func (s *PostgresStore) write(ctx context.Context, statement string, args ...any
 	}
 }
 
-// send runs the statements of batch as one transaction.
-func (s *PostgresStore) send(ctx context.Context, batch *pgx.Batch) error {
-	request, cancel := context.WithTimeout(ctx, postgresTimeout)
-	defer cancel()
-	err := s.pool.SendBatch(request, batch).Close()
-	switch {
-	case err == nil:
+// send runs the statements that fill queues as one transaction on the primary. It may run them twice. That is safe for a
+// write, because both attempts make the same change, and neither takes effect after a later write.
+func (s *PostgresStore) send(ctx context.Context, fill func(*pgx.Batch)) error {
+	if detour := s.detour.Load(); detour != nil {
+		return sendToPool(ctx, detour, detourTimeout, fill)
+	}
+	err := sendToPool(ctx, s.pool, postgresTimeout, fill)
+	if !needsOtherServer(err) {
+		return err
+	}
+	detour := s.startDetour()
+	if detour == nil {
+		return err
+	}
+	if again := sendToPool(ctx, detour, detourTimeout, fill); again != nil {
+		return fmt.Errorf("%v; on a new connection: %w", err, again)
+	}
+	return nil
+}
+
+// startDetour returns a pool that is like the caller's, but skips the hosts that are read-only or do not respond. By
+// default, a pool waits two minutes for each host, and accepts a standby. Its settings cannot be changed afterward.
+// The result is nil if the caller's pool cannot be copied.
+func (s *PostgresStore) startDetour() *pgxpool.Pool {
+	config := s.pool.Config() // a copy
+	if config.New2Options != nil {
 		return nil
+	}
+	config.MinConns, config.MinIdleConns, config.PingTimeout = 0, 0, detourHostTimeout
+	config.ConnConfig.ConnectTimeout = min(cmp.Or(config.ConnConfig.ConnectTimeout, detourHostTimeout), 2*detourHostTimeout)
+	validate := config.ConnConfig.ValidateConnect
+	config.ConnConfig.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
+		if err := pgconn.ValidateConnectTargetSessionAttrsReadWrite(ctx, conn); err != nil || validate == nil {
+			return err
+		}
+		return validate(ctx, conn)
+	}
+	detour, err := pgxpool.NewWithConfig(context.Background(), config) // does not connect yet
+	if err != nil {
+		return nil
+	}
+	if !s.detour.CompareAndSwap(nil, detour) { // a concurrent request was faster
+		detour.Close()
+		return s.detour.Load()
+	}
+	time.AfterFunc(detourLifetime, func() {
+		s.detour.Store(nil)
+		time.AfterFunc(detourTimeout, detour.Close) // after its last request
+	})
+	return detour
+}
+
+// sendToPool makes one attempt at a transaction.
+func sendToPool(ctx context.Context, pool *pgxpool.Pool, timeout time.Duration, fill func(*pgx.Batch)) error {
+	var batch pgx.Batch
+	fill(&batch)
+	var isReadOnly bool
+	query := batch.Queue(`SELECT current_setting('transaction_read_only')::boolean`)
+	query.QueryRow(func(row pgx.Row) error { return row.Scan(&isReadOnly) })
+
+	request, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := pool.SendBatch(request, &batch).Close()
+	_, isConnectError := errors.AsType[*pgconn.ConnectError](err)
+	switch {
+	case err == nil && !isReadOnly:
+		return nil
+	case err == nil:
+		err = errStoreReadOnly
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case request.Err() != nil:
-		return fmt.Errorf("no response within %v", postgresTimeout)
+		err = fmt.Errorf("%w within %v", errStoreTimeout, timeout)
+	case isConnectError && regexp.MustCompile(`(?s)^postgres(ql)?://.*[@/?].*@`).MatchString(pool.Config().ConnString()):
+		// An unescaped special character makes the client take a part of the password for the user, the host or the
+		// database, all of which err quotes.
+		return errors.New("cannot connect; the details are hidden, because the URL has an ambiguous '@': percent-encode special characters")
+	}
+	if needsOtherServer(err) {
+		pool.Reset() // the pool would keep its other connections to that server for an hour
 	}
 	return err
+}
+
+// needsOtherServer reports whether err is from a server that is read-only or does not respond.
+func needsOtherServer(err error) bool {
+	const readOnlyTransaction = "25006"
+	refusal, isRefusal := errors.AsType[*pgconn.PgError](err)
+	return isRefusal && refusal.Code == readOnlyTransaction || errors.Is(err, errStoreReadOnly) || errors.Is(err, errStoreTimeout)
 }
