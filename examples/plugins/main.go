@@ -4,11 +4,15 @@
 //	go run . redis://127.0.0.1:6379
 //	go run . postgres://user:password@127.0.0.1:5432/database
 //
+// The schemes mqtts and rediss use TLS. A URL may list several hosts, separated by commas. For PostgreSQL's Unix socket,
+// use postgres:///database?host=/var/run/postgresql.
+//
 // With PostgreSQL, the nodes also persist their entries in the database. Every other file of this directory, apart from
 // the tests, is a plugin that can be copied alone.
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -31,6 +35,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/redis/go-redis/v9"
 	"github.com/redis/go-redis/v9/logging"
@@ -41,7 +46,7 @@ const cluster = "demo"
 func main() {
 	verbose := flag.Bool("v", false, "print the logs of the nodes")
 	flag.Usage = func() {
-		fmt.Fprintln(os.Stderr, "usage: plugins [-v] URL\n\nThe URL names a broker, and begins with mqtt://, redis:// or postgres://.")
+		fmt.Fprintln(os.Stderr, "usage: plugins [-v] URL\n\nThe URL names a broker, and begins with mqtt://, mqtts://, redis://, rediss:// or postgres://.")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
@@ -194,33 +199,81 @@ type backend struct {
 	database    *pgxpool.Config // nil unless the server is PostgreSQL
 }
 
+var errInvalidURL = errors.New("invalid URL: want SCHEME://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]...], with special characters percent-encoded")
+
 // parseBackend does not connect to the server. It returns none of the parsers' errors, because they can quote the password.
 func parseBackend(rawURL, cluster string) (backend, error) {
-	u, err := url.Parse(rawURL)
-	// An unescaped '/', '?' or '#' ends a password early. Its start is then taken for a port, and its rest for a path.
-	if err != nil || u.Hostname() == "" || strings.Contains(u.EscapedPath()+u.RawQuery+u.EscapedFragment(), "@") {
-		return backend{}, errors.New("invalid URL: want SCHEME://[USER:PASSWORD@]HOST[:PORT], with special characters percent-encoded")
+	scheme, rest, ok := strings.Cut(rawURL, "://")
+	if !ok {
+		return backend{}, errInvalidURL
+	}
+	var user string // with the password and the '@'
+	if i := strings.LastIndex(rest, "@"); i >= 0 {
+		user, rest = rest[:i+1], rest[i+1:]
+	}
+	// Each of these characters ends a password early for some parser, which then takes its parts for a host, a port or a path.
+	if strings.ContainsAny(strings.TrimSuffix(user, "@"), "@/?#") {
+		return backend{}, errInvalidURL
+	}
+	hosts, tail := rest, ""
+	if i := strings.IndexAny(rest, "/?#"); i >= 0 {
+		hosts, tail = rest[:i], rest[i:]
 	}
 
-	switch u.Scheme {
-	case "mqtt":
-		if u.Port() == "" {
-			u.Host = net.JoinHostPort(u.Hostname(), "1883")
+	if scheme == "postgres" || scheme == "postgresql" {
+		_, query, _ := strings.Cut(tail, "?")
+		if parameters, _ := url.ParseQuery(query); hosts == "" && parameters.Get("host") == "" {
+			return backend{}, errInvalidURL // the client would choose a server on this machine
 		}
-		opts := mqtt.NewClientOptions().AddBroker(u.String())
-		return backend{description: "the MQTT broker at " + u.Host, broker: MQTT(opts, cluster)}, nil
-	case "redis", "rediss":
-		opts, err := redis.ParseURL(rawURL)
-		if err != nil {
-			return backend{}, errors.New("invalid Redis URL: check its database number and its parameters")
-		}
-		return backend{description: "Redis at " + u.Host, broker: Redis(opts, cluster)}, nil
-	case "postgres", "postgresql":
-		config, err := pgxpool.ParseConfig(rawURL)
-		if err != nil {
-			return backend{}, errors.New("invalid PostgreSQL URL: check its port, its parameters and the files that they name")
-		}
-		return backend{description: "PostgreSQL at " + u.Host, broker: Postgres(config.ConnConfig, cluster), database: config}, nil
+		return parsePostgres(rawURL, cluster)
 	}
-	return backend{}, errors.New("unknown scheme: the URL must begin with mqtt://, redis:// or postgres://")
+	port, ok := map[string]string{"mqtt": "1883", "mqtts": "8883", "redis": "6379", "rediss": "6379"}[scheme]
+	if !ok {
+		return backend{}, errors.New("unknown scheme: the URL must begin with mqtt://, mqtts://, redis://, rediss:// or postgres://")
+	}
+	var addrs, urls []string // for each host, because these clients take only one in a URL
+	for host := range strings.SplitSeq(hosts, ",") {
+		u, err := url.Parse(scheme + "://" + user + host + tail)
+		if err != nil || u.Hostname() == "" {
+			return backend{}, errInvalidURL
+		}
+		u.Host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
+		addrs, urls = append(addrs, u.Host), append(urls, u.String())
+	}
+
+	if scheme == "mqtt" || scheme == "mqtts" {
+		opts := mqtt.NewClientOptions()
+		for _, u := range urls {
+			opts.AddBroker(u)
+		}
+		return backend{description: "the MQTT broker at " + strings.Join(addrs, ","), broker: MQTT(opts, cluster)}, nil
+	}
+	opts, err := redis.ParseURL(urls[0])
+	if err != nil {
+		return backend{}, errors.New("invalid Redis URL: check its database number and its parameters")
+	}
+	return backend{description: "Redis at " + strings.Join(addrs, ","), broker: Redis(opts, cluster, addrs[1:]...)}, nil
+}
+
+// parsePostgres leaves the hosts to the client, which knows lists and sockets.
+func parsePostgres(rawURL, cluster string) (backend, error) {
+	config, err := pgxpool.ParseConfig(rawURL)
+	if err != nil {
+		return backend{}, errors.New("invalid PostgreSQL URL: check its port, its parameters and the files that they name")
+	}
+	c := config.ConnConfig
+	var addrs []string
+	for _, host := range append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port}}, c.Fallbacks...) {
+		_, addr := pgconn.NetworkAddress(host.Host, host.Port)
+		addrs = append(addrs, addr)
+	}
+	addrs = slices.Compact(addrs) // the client may try a host with and without TLS
+	broker := Postgres(c, cluster)
+
+	// With these settings, the stores' pool finds the primary among several hosts without the help of the stores.
+	if len(addrs) > 1 {
+		c.ConnectTimeout = cmp.Or(c.ConnectTimeout, 3*time.Second)
+		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	}
+	return backend{description: "PostgreSQL at " + strings.Join(addrs, ","), broker: broker, database: config}, nil
 }
