@@ -343,6 +343,17 @@ plugins() {
 	(cd examples/plugins && go vet . && "$out/staticcheck" .)
 	cp -R examples/plugins "$out/plugins"
 	.ci/published env -u GOWORK go -C "$out/plugins" test -count=1 -run='^TestProgram$' .
+
+	# Copies of release 12's plugins must form one cluster with the current ones. An overlay adds them under other names.
+	local file release12=cfbe691c overlay=() names='MQTT|Redis|Postgres|(Open)?PostgresStore|postgresTimeout|[a-z]+Conn|[a-z][A-Za-z]+SQL'
+	git cat-file -e "$release12^{commit}" || fail "the clone lacks release 12: run git fetch --unshallow"
+	for file in mqtt redis postgres pgstore; do
+		git show "$release12:examples/plugins/$file.go" | perl -pe "s/\b($names)\b/\$1Old/g" >"$out/old_$file.go"
+		overlay+=("\"old_${file}_test.go\": \"$out/old_$file.go\"")
+	done
+	(IFS=, && echo "{\"Replace\": {${overlay[*]}}}") >"$out/overlay.json"
+	go -C examples/plugins test -count=1 -v -timeout=10m -vet=off -tags=release12 -overlay="$out/overlay.json" -run='^TestRelease12' .
+
 	go -C examples/plugins test -count=1 -v -timeout=45m .
 	CGO_ENABLED=1 go -C examples/plugins test -count=1 -v -timeout=45m -race -short .
 }

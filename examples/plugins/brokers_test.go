@@ -6,18 +6,22 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	mqtt "github.com/eclipse/paho.mqtt.golang"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/redis/go-redis/v9"
 )
@@ -183,6 +187,168 @@ func TestCancelConnect(t *testing.T) {
 			t.Errorf("Connect = %v, want context.Canceled", err)
 		}
 	})
+}
+
+// TestPublishDoesNotWait checks that Publish returns while the server's replies are held back, that its queue is bounded,
+// and that all messages then arrive.
+func TestPublishDoesNotWait(t *testing.T) {
+	t.Parallel()
+	for k, size := range map[kind]int{kindRedis: redisQueue, kindPostgres: postgresQueue} {
+		t.Run(string(k), func(t *testing.T) {
+			var isHeld atomic.Bool
+			released := make(chan struct{})
+			hold := func(data []byte, isRequest bool) []byte {
+				if !isRequest && isHeld.Load() {
+					<-released
+				}
+				return data
+			}
+			total := 2*size + 2 // one more than a batch and a full queue
+			received := make(chan struct{}, total)
+			p := startProxy(t, startServer(t, k), func() tap { return hold })
+			conn := connect(t, k.broker(t, p.addr, cluster), "node", func([]byte) { received <- struct{}{} })
+
+			isHeld.Store(true)
+			results := make(chan error, total)
+			go func() {
+				for i := range total {
+					results <- conn.Publish("node", fmt.Append(nil, i))
+				}
+			}()
+			for range size {
+				check(t, receive(t, results, "Publish to return without a reply"))
+			}
+			time.Sleep(100 * time.Millisecond) // a longer wait could only find more
+			if size+len(results) == total {
+				t.Errorf("Publish has accepted %d messages without a reply", total)
+			}
+			close(released)
+			for range total {
+				receive(t, received, "a message")
+			}
+		})
+	}
+}
+
+// BenchmarkDistant measures how many small messages an adapter publishes in a second, with a round-trip time of 80 ms.
+func BenchmarkDistant(b *testing.B) {
+	for _, k := range kinds {
+		b.Run(string(k), func(b *testing.B) {
+			var received atomic.Int64
+			f := newFront(b, startServer(b, k).addr, 40*time.Millisecond)
+			conn := connect(b, k.broker(b, f.addr, cluster), "node", func([]byte) { received.Add(1) })
+			for b.Loop() {
+				var sent int64
+				received.Store(0)
+				start := time.Now()
+				for ; time.Since(start) < 3*time.Second && sent < 10_000; sent++ {
+					check(b, conn.Publish("node", fmt.Appendf(nil, "%100d", sent)))
+				}
+				eventually(b, func() error {
+					if n := received.Load(); n < sent {
+						return fmt.Errorf("%d of %d messages have arrived", n, sent)
+					}
+					return nil
+				})
+				b.ReportMetric(float64(sent)/time.Since(start).Seconds(), "messages/s")
+			}
+		})
+	}
+}
+
+// TestRedisRefusesOneInbox checks that Publish reports a missing permission, and that the connection survives.
+func TestRedisRefusesOneInbox(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, kindRedis)
+	s.redis(t, "ACL", "SETUSER", "default", "resetchannels", "&grapevine:demo:node", "-@all", "+publish", "+subscribe")
+	received := make(chan struct{}, 1)
+	conn := connect(t, kindRedis.broker(t, s.addr, cluster), "node", func([]byte) { received <- struct{}{} })
+	eventually(t, func() error {
+		if err := conn.Publish("other", []byte("message")); !redis.HasErrorPrefix(err, "NOPERM") {
+			return fmt.Errorf("Publish = %v, want NOPERM", err)
+		}
+		return nil
+	})
+	check(t, conn.Publish("node", []byte("message")))
+	receive(t, received, "a message")
+}
+
+// TestMQTTOptions uses options with which the client would hide the server's reason, and checks that they stay unchanged.
+func TestMQTTOptions(t *testing.T) {
+	t.Parallel()
+	wrong := strings.Replace(startServer(t, kindMQTT).url(), password, "wrong", 1)
+	opts := mqtt.NewClientOptions().AddBroker(wrong).AddBroker(closedPort(t)).SetConnectRetry(true)
+	_, err := MQTT(opts, cluster).Connect(patient(t), "node", discard)
+	if err == nil || !strings.Contains(err.Error(), "not Authorized") {
+		t.Errorf("with a wrong password, Connect = %v, want the reason of the first server", err)
+	}
+	if !opts.ConnectRetry || len(opts.Servers) != 2 || opts.Dialer.Timeout != mqtt.NewClientOptions().Dialer.Timeout {
+		t.Error("the adapter has modified the options")
+	}
+}
+
+// TestTLSKeepsName checks that an adapter which dials the IP addresses of a name still asks for the name's certificate.
+func TestTLSKeepsName(t *testing.T) {
+	t.Parallel()
+	for _, scheme := range []string{"mqtts", "rediss"} {
+		l := listenSilently(t)
+		_, port, _ := strings.Cut(l.Addr().String(), ":")
+		b, err := parseBackend(scheme+"://"+severalName+":"+port, cluster)
+		check(t, err)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go b.broker.Connect(ctx, "node", discard)
+
+		conn, err := l.Accept()
+		check(t, err)
+		defer conn.Close()
+		var got string
+		tls.Server(conn, &tls.Config{GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			got = hello.ServerName
+			cancel() // so that the adapter tries no further address
+			return nil, errors.New("no certificate")
+		}}).HandshakeContext(patient(t))
+		if got != severalName {
+			t.Errorf("with %s, the server's name is %q, want %q", scheme, got, severalName)
+		}
+	}
+}
+
+// TestPluginsHidePasswords gives the plugins what the clients make of malformed URLs, which the program would refuse.
+func TestPluginsHidePasswords(t *testing.T) {
+	t.Parallel()
+	addr := closedPort(t)
+	_, port, _ := strings.Cut(addr, ":")
+	wantHidden := func(url string, err error) {
+		t.Helper()
+		if err == nil || strings.Contains(err.Error(), password) || strings.Contains(err.Error(), port) {
+			t.Errorf("for %s, the error is %v, want one without any part of the password", url, err)
+		}
+	}
+	try := func(url string, b msgtransport.Broker) {
+		t.Helper()
+		_, err := b.Connect(patient(t), "node", discard)
+		wantHidden(url, err)
+	}
+
+	// In most of these URLs, the user is 127.0.0.1, and the password begins with the port.
+	for _, rest := range []string{addr + "/secret@" + addr, addr + "?secret@" + addr, addr + "#secret@" + addr, "user:secret%@" + addr} {
+		try("mqtt://"+rest, MQTT(mqtt.NewClientOptions().AddBroker("mqtt://"+rest), cluster))
+	}
+	url := kindRedis.url(addr)
+	try(url, Redis(&redis.Options{Addr: url}, cluster))
+	try(url, Redis(&redis.Options{Addr: addr}, cluster, url))
+	for _, rest := range []string{addr + "/secret@" + addr, "user:top@secret@" + addr, addr + "?password=secret@" + addr} {
+		url := "postgres://" + rest
+		config, err := pgx.ParseConfig(url)
+		check(t, err)
+		try(url, Postgres(config, cluster))
+		pool, err := pgxpool.New(t.Context(), url)
+		check(t, err)
+		defer pool.Close()
+		_, err = OpenPostgresStore(patient(t), pool, "node")
+		wantHidden(url, err)
+	}
 }
 
 // startCluster starts three nodes as the program does, and waits until they agree. They reach the broker at addr. With

@@ -106,7 +106,12 @@ func TestBadURLs(t *testing.T) {
 	t.Parallel()
 	addr := closedPort(t)
 	for _, c := range []struct{ url, want string }{
+		{url: "", want: "invalid URL"},
 		{url: "user:secret@" + addr, want: "invalid URL"},
+		{url: "user:secret://x@" + addr, want: "unknown scheme"},
+		{url: "postgres://user:top@secret@" + addr + "/postgres", want: "invalid URL"},
+		{url: "postgres://" + addr + "?password=top@secret", want: "invalid URL"},
+		{url: "redis://:secret@" + addr + ",", want: "invalid URL"},
 		{url: "http://user:secret@" + addr, want: "unknown scheme"},
 		{url: "mqtt://user:secret@127.0.0.1:port", want: "invalid URL"},
 		{url: "mqtt://user:secret%@" + addr, want: "invalid URL"},
@@ -123,10 +128,34 @@ func TestBadURLs(t *testing.T) {
 
 // TestNoDefaultHost calls only the parser, because the clients would connect to the local machine.
 func TestNoDefaultHost(t *testing.T) {
-	for _, url := range []string{"", "mqtt://", "redis://", "postgres:///database"} {
+	for _, url := range []string{"", "mqtt://", "redis://", "postgres://", "postgres:///database", "postgres:///database?host="} {
 		if b, err := parseBackend(url, cluster); err == nil {
 			t.Errorf("parseBackend(%q) = %s, want an error", url, b.description)
 		}
+	}
+}
+
+func TestURLs(t *testing.T) {
+	for _, c := range []struct{ url, want string }{
+		{url: "mqtts://user:secret@one", want: "the MQTT broker at one:8883"},
+		{url: "mqtt://one,two:1884,[::1]", want: "the MQTT broker at one:1883,two:1884,[::1]:1883"},
+		{url: "rediss://:sec,ret@one:1,two/3", want: "Redis at one:1,two:6379"},
+		{url: "postgres://user:secret@one:1,two:2/database", want: "PostgreSQL at one:1,two:2"},
+		{url: "postgres:///database?host=/run/postgresql&port=1", want: "PostgreSQL at /run/postgresql/.s.PGSQL.1"},
+		{url: "postgres://user@%2Frun%2Fpostgresql:1/database", want: "PostgreSQL at /run/postgresql/.s.PGSQL.1"},
+	} {
+		if b, err := parseBackend(c.url, cluster); err != nil || b.description != c.want {
+			t.Errorf("parseBackend(%q) = %q, %v, want %q", c.url, b.description, err, c.want)
+		}
+	}
+}
+
+func TestPostgresSocket(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, kindPostgres)
+	_, port, _ := strings.Cut(s.addr, ":")
+	if got, status := runProgram(t, kindPostgres.url("")+"&host="+s.dir+"&port="+port); status != 0 {
+		t.Errorf("the program exits with status %d, and prints:\n%s", status, got)
 	}
 }
 

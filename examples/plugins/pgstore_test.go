@@ -283,19 +283,33 @@ func TestOpenWithoutCreate(t *testing.T) {
 	check(t, set(ctx, s, ""))
 }
 
-// TestStoreReplacesFrozenConnection checks that a write fails on its own, and that the next one succeeds.
+// TestStoreReplacesFrozenConnection checks that a write gives up a connection on its own, and succeeds on another.
 func TestStoreReplacesFrozenConnection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the test waits for the store's timeout")
 	}
 	t.Parallel()
-	ctx := patient(t)
 	p := startProxy(t, startServer(t, kindPostgres), nil)
 	s := openStore(t, p.addr, "node")
-	p.freeze()
-	if err := set(ctx, s, "lost"); err == nil || ctx.Err() != nil {
-		t.Fatalf("on a frozen connection, Put = %v, want the store's own timeout", err)
+	for _, value := range []string{"first", "second"} { // the second freeze hits the detour
+		p.freeze()
+		eventually(t, func() error { return set(patient(t), s, value) })
+		wantValue(t, s, value)
 	}
-	check(t, set(ctx, s, "value"))
-	wantValue(t, s, "value")
+}
+
+// TestStoreDoesNotReadFromStandby checks that a starting node cannot load the entries of a standby that lags behind.
+func TestStoreDoesNotReadFromStandby(t *testing.T) {
+	t.Parallel()
+	primary := startServer(t, kindPostgres)
+	s := openStore(t, primary.addr, "node")
+	check(t, set(patient(t), s, "stale"))
+	standby := startReplica(t, primary)
+	standby.follow(t, closedPort(t))
+	check(t, set(patient(t), s, ""))
+
+	wantValue(t, &PostgresStore{pool: openPool(t, standby.addr+","+primary.addr), name: "node"}, "")
+	if _, err := OpenPostgresStore(patient(t), openPool(t, standby.addr), "node"); err == nil || !strings.Contains(err.Error(), "read-only") {
+		t.Errorf("on a standby, OpenPostgresStore = %v, want an error that says so", err)
+	}
 }

@@ -42,6 +42,7 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	logging.Disable()
+	net.DefaultResolver = &net.Resolver{PreferGo: true, Dial: dialNameServer}
 	m.Run()
 }
 
@@ -127,8 +128,8 @@ type server struct {
 	output bytes.Buffer  // of cmd; may be read once it has exited
 }
 
-// startServer starts a server that runs until the test ends.
-func startServer(t testing.TB, k kind) *server {
+// newServer returns a server with an empty directory, which is killed and removed when the test ends.
+func newServer(t testing.TB, k kind) *server {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "plugins") // another user cannot enter t.TempDir
 	check(t, err)
@@ -137,6 +138,13 @@ func startServer(t testing.TB, k kind) *server {
 		s.kill()
 		os.RemoveAll(dir)
 	})
+	return s
+}
+
+// startServer starts a server that runs until the test ends.
+func startServer(t testing.TB, k kind) *server {
+	t.Helper()
+	s := newServer(t, k)
 	host, port, err := net.SplitHostPort(s.addr)
 	check(t, err)
 
@@ -144,15 +152,13 @@ func startServer(t testing.TB, k kind) *server {
 	case kindMQTT:
 		need(t, "mosquitto")
 		s.dropRoot(t)
-		const salt = "twelve bytes"
-		hash := sha512.Sum512([]byte(password + salt))
-		encode := base64.StdEncoding.EncodeToString
-		s.writeFile(t, "passwords", "grapevine:$6$"+encode([]byte(salt))+"$"+encode(hash[:])+"\n")
+		s.writeFile(t, "passwords", mosquittoPasswords(password))
 		s.writeFile(t, "config", "listener "+port+" "+host+"\npassword_file passwords\nset_tcp_nodelay true\nlog_type error\n")
 		s.argv = []string{"mosquitto", "-c", "config"}
 	case kindRedis:
 		need(t, "redis-server")
-		s.argv = []string{"redis-server", "--bind", host, "--port", port, "--requirepass", password, "--save", ""}
+		s.argv = []string{"redis-server", "--bind", host, "--port", port, "--requirepass", password, "--save", "",
+			"--masterauth", password, "--repl-diskless-sync-delay", "0"}
 	case kindPostgres:
 		need(t, "initdb", "postgres")
 		s.dropRoot(t)
@@ -163,11 +169,19 @@ func startServer(t testing.TB, k kind) *server {
 		}
 		// The tests crash the server and not the machine, so they need no fsync. The next two settings make a crash lose
 		// the last commits, unless the client has asked for a synchronous commit.
-		s.argv = []string{"postgres", "-D", "data", "-h", host, "-p", port, "-k", "", "--fsync=off",
+		s.argv = []string{"postgres", "-D", "data", "-h", host, "-p", port, "-k", s.dir, "--fsync=off",
 			"--synchronous_commit=off", "--wal_writer_delay=10s", "--shared_buffers=16MB", "--max_connections=200", "--jit=off"}
 	}
 	s.start(t)
 	return s
+}
+
+// mosquittoPasswords returns the content of a password file.
+func mosquittoPasswords(password string) string {
+	const salt = "twelve bytes"
+	hash := sha512.Sum512([]byte(password + salt))
+	encode := base64.StdEncoding.EncodeToString
+	return "grapevine:$6$" + encode([]byte(salt)) + "$" + encode(hash[:]) + "\n"
 }
 
 // need skips the test if a program is missing, unless GRAPEVINE_FULL is set.
