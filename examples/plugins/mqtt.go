@@ -24,7 +24,7 @@ const mqttHostTimeout = 5 * time.Second
 // name of the cluster must not contain the wildcards '+' and '#'. If opts has a client ID, each node needs its own.
 //
 // A node uses the first server of opts that accepts its subscription. Nodes can end up on different servers, so the
-// servers must pass messages to each other, as those of a clustered broker do.
+// servers must pass messages to each other, as in a clustered broker.
 //
 // Messages have QoS 0, because msgtransport retransmits those that are lost.
 func MQTT(opts *mqtt.ClientOptions, cluster string) msgtransport.Broker {
@@ -99,7 +99,7 @@ type mqttConn struct {
 	client mqtt.Client
 	prefix string
 
-	ctx  context.Context // canceled when the connection ends, with the first error as its cause
+	ctx  context.Context // canceled when the connection fails or closes, with the first error as its cause
 	fail context.CancelCauseFunc
 }
 
@@ -152,7 +152,7 @@ func (c *mqttConn) Close() error {
 	return nil
 }
 
-// wait returns the result of an operation, or abandons the operation when the connection ends.
+// wait returns the result of an operation, or abandons the operation when the connection fails or closes.
 func (c *mqttConn) wait(token mqtt.Token) error {
 	select {
 	case <-token.Done():

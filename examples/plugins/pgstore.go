@@ -26,7 +26,7 @@ import (
 // A write waits for its commit to be flushed, even if synchronous_commit is off. The server must have fsync on, as it does
 // by default. A failover to an asynchronous standby can still lose acknowledged writes.
 //
-// The store neither reads nor writes on a read-only server, because a standby may lack the latest writes.
+// The store neither reads nor writes on a read-only server, because a standby may be missing the latest writes.
 type PostgresStore struct {
 	pool   *pgxpool.Pool
 	detour atomic.Pointer[pgxpool.Pool] // replaces pool for a while after a failover, and is nil otherwise; see startDetour

@@ -58,7 +58,7 @@ type postgresConn struct {
 	cluster string
 	queue   chan postgresMessage
 
-	ctx  context.Context // canceled when the connection ends, with the first error as its cause
+	ctx  context.Context // canceled when the connection fails or closes, with the first error as its cause
 	fail context.CancelCauseFunc
 }
 
@@ -82,7 +82,7 @@ func (c *postgresConn) open(config *pgx.ConnConfig, inbox string, deliver func([
 }
 
 // startSession connects to the first host that accepts the statement setup, if any, and is not read-only. It then calls
-// run on a new goroutine, whose error ends the connection. It modifies config.
+// run on a new goroutine, whose error closes the connection. It modifies config.
 func (c *postgresConn) startSession(config *pgx.ConnConfig, setup string, run func(*pgx.Conn) error) error {
 	validate := config.ValidateConnect
 	// The client calls this function within the timeout of a host, and tries the next host after an error.
