@@ -306,6 +306,7 @@ func TestStoreDoesNotReadFromStandby(t *testing.T) {
 	check(t, set(patient(t), s, "stale"))
 	standby := startReplica(t, primary)
 	standby.follow(t, closedPort(t))
+	s.pool.Reset() // startReplica has restarted the primary
 	check(t, set(patient(t), s, ""))
 
 	wantValue(t, &PostgresStore{pool: openPool(t, standby.addr+","+primary.addr), name: "node"}, "")
