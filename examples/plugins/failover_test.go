@@ -22,6 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/redis/go-redis/v9"
 )
 
 // Once a healthy server can be reached, the nodes must agree and store within these times.
@@ -56,6 +57,10 @@ func TestFailover(t *testing.T) {
 		{name: "idle sessions", kinds: kinds, run: endIdleSessions},
 		{name: "connection limit", kinds: kinds, run: reachLimit},
 		{name: "rejected credentials", kinds: kinds, run: rejectCredentials},
+		{name: "guide, two silent", kinds: []kind{kindRedis}, run: withGuide(loseHosts(2, silence))},
+		{name: "guide, swap in a list", kinds: []kind{kindRedis}, run: withGuide(swapInList)},
+		{name: "guide, idle sessions", kinds: []kind{kindRedis}, run: withGuide(endIdleSessions)},
+		{name: "guide, rejected credentials", kinds: []kind{kindRedis}, run: withGuide(rejectCredentials)},
 	}
 	var wg sync.WaitGroup
 	var setup sync.Mutex // lets one case at a time start its servers, which takes most of the CPU time
@@ -73,6 +78,14 @@ func TestFailover(t *testing.T) {
 		}
 	}
 	wg.Wait()
+}
+
+// withGuide returns the case run with the adapter of guide_test.go.
+func withGuide(run func(*trial)) func(*trial) {
+	return func(r *trial) {
+		r.usesGuide = true
+		run(r)
+	}
 }
 
 // loseHosts returns a case in which the first n of three hosts fail for good. All three lead to one server, as the members
@@ -327,6 +340,7 @@ type trial struct {
 	server   *server
 	endSetup func()
 
+	usesGuide bool // see withGuide
 	hosts     string
 	keys      *transport.Keyring
 	nodes     []node
@@ -384,6 +398,9 @@ func (r *trial) startNode(name string) (_ node, stop func(), _ error) {
 	b, err := parseBackend(r.kind.url(r.hosts), cluster)
 	if err != nil {
 		return node{}, nil, err
+	}
+	if r.usesGuide {
+		b.broker = nearbyRedis(redis.Options{Password: password}, cluster, strings.Split(r.hosts, ","))
 	}
 	var pool *pgxpool.Pool
 	closePool := func() {}

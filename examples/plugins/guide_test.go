@@ -1,6 +1,6 @@
 package main
 
-// This file has the adapter that docs/plugins.md shows. TestFailover runs it through the same cases as redis.go.
+// This file has the adapter that docs/plugins.md shows. TestFailover runs it through some of its cases.
 
 import (
 	"cmp"
