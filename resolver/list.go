@@ -40,7 +40,7 @@ type name struct {
 // add parses spec and adds it to the list. The spec has the syntax of [Parse], and must be a bare address, an
 // address in the network of Options.Own, or of kind tcp, unix, lb or dns.
 func (l *list) add(spec string) error {
-	if addr, ok := l.opts.ownNetwork(spec); ok {
+	if addr, ok := l.opts.ownNetwork(spec); ok && addr.Network() != "tcp" { // a TCP address is checked below
 		l.addrs = append(l.addrs, addr)
 		return nil
 	}

@@ -49,3 +49,13 @@ func TestFileInOwnNetwork(t *testing.T) {
 		}
 	}
 }
+
+func TestFileOfTCPNodeIsStillChecked(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "seeds")
+	if err := os.WriteFile(path, []byte("tcp://10.0.0.1:7946\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := resolver.File(path, &resolver.Options{Own: transport.MakeAddr("tcp", ":7946")}).Resolve(t.Context()); err == nil {
+		t.Errorf("a URL resolves to %v, want an error", got)
+	}
+}

@@ -160,7 +160,8 @@ func roleSwap(t *testing.T, plugin string) situation {
 			var old *broker
 			eventually(t, func() error {
 				current := leader()
-				if old = cmp.Or(old, current); current == nil {
+				old = cmp.Or(old, current)
+				if current == nil {
 					return errors.New("the stream has no leader")
 				}
 				if current == old {

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/nats-io/nats.go"
@@ -45,6 +46,7 @@ func OpenBroker(urls, cluster string, options ...nats.Option) (msgtransport.Brok
 		return msgtransport.Broker{}, err
 	}
 	b := &natsBroker{servers: servers, options: nats.GetDefaultOptions(), prefix: "grapevine." + cluster + ".inbox."}
+	b.options.FlusherTimeout = 5 * time.Second // Close waits for a blocked write, by default for a minute
 	for _, option := range options {
 		if option == nil {
 			continue

@@ -42,7 +42,7 @@ func nearbyRedis(opts redis.Options, cluster string, hosts []string) msgtranspor
 type nearbyConn struct {
 	client        *redis.Client
 	prefix, inbox string
-	ctx           context.Context // canceled when the connection ends, with the reason as its cause
+	ctx           context.Context // canceled when the connection closes, with the reason as its cause
 	fail          context.CancelCauseFunc
 }
 

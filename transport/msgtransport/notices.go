@@ -98,7 +98,11 @@ func (e *endpoint) reportUnpublished(err error, now instant) {
 func (e *endpoint) reportUnusable(to transport.Addr, err error) {
 	if len(e.unusable) < maxUnusable && !slices.Contains(e.unusable, to) {
 		e.unusable = append(e.unusable, to)
-		e.notify(notice(unusableText, fmt.Errorf("%q: %w", to.String(), err)))
+		shown := to.String()
+		if strings.Contains(shown, "@") { // probably the broker's URL, with a password
+			shown = "…" + shown[strings.LastIndex(shown, "@"):]
+		}
+		e.notify(notice(unusableText, fmt.Errorf("%q: %w", shown, err)))
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -235,5 +236,44 @@ func TestWrongKeyNamesTheTransport(t *testing.T) {
 			Transport: listen(t, "n", b.broker(), &streamtransport.Options{TLS: keys.TLS()}),
 		})
 		wantText(t, "the error of Start", err, "keys or certificates of Config.Transport")
+	})
+}
+
+// A call that hangs and then fails shows an outage, and not a slow adapter.
+func TestOutageIsNotSlowness(t *testing.T) {
+	for _, hang := range []time.Duration{3500 * time.Millisecond, time.Minute} {
+		bubble(t, hang.String(), func(t *testing.T) {
+			b := newBus(1, faults{latency: time.Millisecond})
+			var hangs atomic.Bool
+			broker := b.with(hooks{publish: func(conn msgtransport.Conn, inbox string, message []byte) error {
+				if inbox != "n0" && hangs.Swap(false) {
+					time.Sleep(hang)
+					return errBusDown
+				}
+				return conn.Publish(inbox, message)
+			}})
+			n := startNode(t, listen(t, "n0", broker, nil), 1, nil)
+			startNode(t, b.listen(t, "n1"), 2, nil)
+			hangs.Store(true)
+			time.Sleep(2 * time.Minute)
+			if n.log.Count("too slow") > 0 {
+				t.Errorf("the node blames a slow Publish:\n%s", n.log)
+			}
+		})
+	}
+}
+
+func TestSeedWithPasswordIsNotQuoted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBus(1, faults{latency: time.Millisecond})
+		startNode(t, b.listen(t, "n0"), 1, nil)
+		n := startNode(t, b.listen(t, "n1"), 2, func(c *gossip.Config) {
+			c.Resolvers = append(c.Resolvers, resolver.Static(addr("//user:secret@host")))
+		})
+		time.Sleep(time.Minute)
+		lines := fmt.Sprint(n.log.Records("address cannot be reached through the broker", slog.LevelWarn))
+		if !strings.Contains(lines, "@host") || strings.Contains(lines, "secret") {
+			t.Errorf("the warnings are %s, want the host without the password", lines)
+		}
 	})
 }

@@ -168,7 +168,7 @@ func (s *session) publish(conn Conn) error {
 func (s *session) take() (_ outgoing, ok bool) {
 	s.e.mu.Lock()
 	defer s.e.mu.Unlock()
-	if s.publishedAt != never {
+	if s.publishedAt != never && s.ctx.Err() == nil {
 		s.e.notePublish(s.publishedAt, s.e.now())
 	}
 	s.publishedAt = never
@@ -200,6 +200,7 @@ func (s *session) publishFailed(out outgoing, err error) {
 	if s.ctx.Err() != nil {
 		return // closing the connection has interrupted the call
 	}
+	s.publishedAt = never // a call that hangs and then fails is an outage, which notePublish must not count as slowness
 	err = fmt.Errorf("publish to inbox %q: %w", out.inbox, err)
 	s.e.reportUnpublished(err, s.e.now())
 	if out.kind == kindOpen && out.conn.stream.phase == opening {
