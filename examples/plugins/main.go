@@ -212,7 +212,8 @@ func parseBackend(rawURL, cluster string) (backend, error) {
 		user, rest = rest[:i+1], rest[i+1:]
 	}
 	// Each of these characters ends a password early for some parser, which then takes its parts for a host, a port or a path.
-	if strings.ContainsAny(strings.TrimSuffix(user, "@"), "@/?#") {
+	isPostgres := scheme == "postgres" || scheme == "postgresql"
+	if strings.ContainsAny(user, "/?#") || isPostgres && strings.Count(user, "@") > 1 {
 		return backend{}, errInvalidURL
 	}
 	hosts, tail := rest, ""
@@ -220,9 +221,11 @@ func parseBackend(rawURL, cluster string) (backend, error) {
 		hosts, tail = rest[:i], rest[i:]
 	}
 
-	if scheme == "postgres" || scheme == "postgresql" {
+	if isPostgres {
 		_, query, _ := strings.Cut(tail, "?")
-		if parameters, _ := url.ParseQuery(query); hosts == "" && parameters.Get("host") == "" {
+		parameters, _ := url.ParseQuery(query)
+		isNameless := func(host string) bool { return host == "" || host[0] == ':' }
+		if slices.ContainsFunc(strings.Split(hosts, ","), isNameless) && parameters.Get("host") == "" {
 			return backend{}, errInvalidURL // the client would choose a server on this machine
 		}
 		return parsePostgres(rawURL, cluster)

@@ -128,7 +128,8 @@ func TestBadURLs(t *testing.T) {
 
 // TestNoDefaultHost calls only the parser, because the clients would connect to the local machine.
 func TestNoDefaultHost(t *testing.T) {
-	for _, url := range []string{"", "mqtt://", "redis://", "postgres://", "postgres:///database", "postgres:///database?host="} {
+	for _, url := range []string{"", "mqtt://", "redis://", "postgres://", "postgres:///database", "postgres:///database?host=",
+		"postgres://:5432/database", "postgres://,/database"} {
 		if b, err := parseBackend(url, cluster); err == nil {
 			t.Errorf("parseBackend(%q) = %s, want an error", url, b.description)
 		}

@@ -66,9 +66,10 @@ func mqttServers(ctx context.Context, options mqtt.ClientOptions) (servers []mqt
 		server := options
 		server.Servers = []*url.URL{u}
 		var ips []string
-		needsName := slices.Contains([]string{"ws", "wss", "unix"}, u.Scheme) || options.CustomOpenConnectionFn != nil
+		needsName := slices.Contains([]string{"ws", "wss", "unix"}, u.Scheme) || options.CustomOpenConnectionFn != nil ||
+			options.OnConnectAttempt != nil // may replace the TLS configuration
 		if !needsName {
-			ips, _ = resolver.LookupHost(ctx, u.Hostname()) // after an error, the client tries the name and reports why
+			ips = mqttAddresses(ctx, resolver, u.Hostname())
 		}
 		if len(ips) <= 1 {
 			servers = append(servers, server)
@@ -84,6 +85,16 @@ func mqttServers(ctx context.Context, options mqtt.ClientOptions) (servers []mqt
 		}
 	}
 	return servers
+}
+
+// mqttAddresses returns the IP addresses of host, or nil if it cannot find them within a second. The client then tries the name
+// itself, and reports why that fails. IPv4 comes first, because a network that silently drops IPv6 is common.
+func mqttAddresses(ctx context.Context, resolver *net.Resolver, host string) []string {
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // the name of a spare host must not hold up the first
+	defer cancel()
+	ips, _ := resolver.LookupHost(ctx, host)
+	slices.SortStableFunc(ips, func(a, b string) int { return min(strings.Count(a, ":"), 1) - min(strings.Count(b, ":"), 1) })
+	return ips
 }
 
 // mqttError adds the server's address to err. An unescaped '/', '?' or '#' ends a password early, and its start is then

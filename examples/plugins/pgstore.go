@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -182,7 +183,12 @@ func (s *PostgresStore) write(ctx context.Context, statement string, args ...any
 // write, because both attempts make the same change, and neither takes effect after a later write.
 func (s *PostgresStore) send(ctx context.Context, fill func(*pgx.Batch)) error {
 	if detour := s.detour.Load(); detour != nil {
-		return sendToPool(ctx, detour, detourTimeout, fill)
+		err := sendToPool(ctx, detour, detourTimeout, fill)
+		// The caller's pool may work again, and hold all the connections that the server allows.
+		if err != nil && !needsOtherServer(err) && sendToPool(ctx, s.pool, postgresTimeout, fill) == nil {
+			return nil
+		}
+		return err
 	}
 	err := sendToPool(ctx, s.pool, postgresTimeout, fill)
 	if !needsOtherServer(err) {
@@ -255,6 +261,9 @@ func sendToPool(ctx context.Context, pool *pgxpool.Pool, timeout time.Duration, 
 		// An unescaped special character makes the client take a part of the password for the user, the host or the
 		// database, all of which err quotes.
 		return errors.New("cannot connect; the details are hidden, because the URL has an ambiguous '@': percent-encode special characters")
+	case isConnectError && strings.Contains(err.Error(), "SQLSTATE 42704") && strings.Contains(pool.Config().ConnString(), "password="):
+		// Likewise, an '&' in the parameter "password" turns the rest into a setting, which the server does not know.
+		return errors.New("the server does not know a parameter of the URL: correct it, or percent-encode the '&' in the password")
 	}
 	if needsOtherServer(err) {
 		pool.Reset() // the pool would keep its other connections to that server for an hour

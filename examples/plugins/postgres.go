@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"strings"
 	"sync"
 	"time"
 
@@ -47,6 +48,10 @@ func Postgres(config *pgx.ConnConfig, cluster string) msgtransport.Broker {
 			// database, all of which err quotes.
 			if regexp.MustCompile(`(?s)^postgres(ql)?://.*[@/?].*@`).MatchString(config.ConnString()) {
 				return nil, errors.New("the details are hidden, because the URL has an ambiguous '@': percent-encode special characters")
+			}
+			// Likewise, an '&' in the parameter "password" turns the rest into a setting, which the server does not know.
+			if refusal, ok := errors.AsType[*pgconn.PgError](err); ok && refusal.Code == "42704" && strings.Contains(config.ConnString(), "password=") {
+				return nil, errors.New("the server does not know a parameter of the URL: correct it, or percent-encode the '&' in the password")
 			}
 			return nil, err
 		}
