@@ -94,6 +94,7 @@ type process struct {
 	mustRewrite  bool
 	isUnmixed    bool // whether the current code has run the whole history
 	isRunning    bool // whether the process has started, and has not begun its last write
+	isRecovering bool // whether the faults have ended; see search.recover
 	problems     []string
 }
 
@@ -213,7 +214,7 @@ func (p *process) write(kind rune) {
 			p.promises[key] = promise{rec.Body().Stamp.Wall, isDeleted, isDeleted}
 		}
 		isFlawless := couldRead && !p.store.hasFailed && kind != appendLast
-		p.check(!isFlawless || !p.isUnmixed || !hasLeftovers(p.disk, true), leakedChunk)
+		p.check(!isFlawless || !p.isUnmixed || !hasLeftovers(p.disk, !p.isRecovering, true), leakedChunk)
 		clear(p.changed)
 		p.mustRewrite = false
 	}

@@ -47,6 +47,8 @@ func (d *disk) endFaults() {
 
 // recover continues with p if it is running, because recovery must not require a restart, and otherwise with a new process. A Write must
 // succeed, Check must then find nothing and make about its usual calls, and a new process must find all entries.
+//
+// The chunks below the index may outlast that Write, but not the next start. They do if the index of an earlier process arrives while p runs.
 func (s *search) recover(p *process) (problems []string, log []event) {
 	restart := func() bool {
 		p.store.log = append(p.store.log, event{what: "start"})
@@ -58,6 +60,7 @@ func (s *search) recover(p *process) (problems []string, log []event) {
 	if !p.isRunning && !restart() {
 		return p.problems, p.store.log
 	}
+	p.isRecovering = true
 	for range recoveryWrites {
 		p.write(appendSmall)
 		if len(p.changed) == 0 {
@@ -71,6 +74,8 @@ func (s *search) recover(p *process) (problems []string, log []event) {
 		p.check(p.db.(*infodb.DB).Check(context.Background()) == nil, falseAlarm)
 		p.check(p.store.calls.reads <= idleReads && p.store.calls.writes == 0, busyStore)
 	}
-	restart()
+	if restart() && p.isUnmixed {
+		p.check(!hasLeftovers(p.disk, true, false), leakedChunk)
+	}
 	return p.problems, p.store.log
 }

@@ -260,7 +260,7 @@ func (s *search) run(st *state, c *chooser, prunes bool) *process {
 	// A start that sees a key change must allow for a running process, and leaves the cleanup to the first write.
 	isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0 && !p.store.hasShownChange
 	if isFlawless && p.isUnmixed {
-		p.check(!hasLeftovers(st.disk, false), leakedChunk)
+		p.check(!hasLeftovers(st.disk, true, false), leakedChunk)
 	}
 	for isRunning && !p.store.isCrashed && st.writesLeft > 0 {
 		isFirstVisit := c.at == len(c.path) // otherwise, c is on its way to a later choice
@@ -279,9 +279,9 @@ func (s *search) run(st *state, c *chooser, prunes bool) *process {
 	return p
 }
 
-// hasLeftovers reports whether d is certain to hold a chunk below the range of its primary index or, with orAbove, above it. A start
-// must leave the chunks above the range alone, because they may be those of a running process.
-func hasLeftovers(d disk, orAbove bool) bool {
+// hasLeftovers reports whether d is certain to hold a chunk below or above the range of its primary index, as the arguments select. A
+// start must leave the chunks above the range alone, because they may be those of a running process.
+func hasLeftovers(d disk, below, above bool) bool {
 	var index struct{ First, Next int }
 	if primary := d.cells[primaryKey]; len(primary.pending) > 0 || json.Unmarshal([]byte(primary.value), &index) != nil {
 		return false
@@ -289,7 +289,7 @@ func hasLeftovers(d disk, orAbove bool) bool {
 	for key, c := range d.cells {
 		n, err := strconv.Atoi(strings.TrimPrefix(key, primaryKey+"."))
 		isCertain := err == nil && c.value != "" && len(c.pending) == 0
-		if isCertain && (n < index.First || orAbove && n >= index.Next) {
+		if isCertain && (below && n < index.First || above && n >= index.Next) {
 			return true
 		}
 	}
