@@ -25,6 +25,8 @@ type departure struct {
 	// isStopping is set by the first OpLeave or OpDrain. Every ping reports it, so that no peer relies on this node.
 	isStopping bool
 
+	endedInSilence bool // the link that closed last has timed out
+
 	hasHandedOver bool // the handover has ended
 	isUnconfirmed bool // it has ended without a successor; see Reply.Unconfirmed
 }
@@ -120,7 +122,8 @@ func (e *env) stays(l *link) bool {
 }
 
 // linkClosed stops waiting for l.
-func (d *departure) linkClosed(l *link) {
+func (d *departure) linkClosed(l *link, why DownReason) {
+	d.endedInSilence = why == Silent
 	hasStopped := !d.stays(l)
 	d.overlay.SetLastPeerStopped(hasStopped)
 	if d.leaving != nil && hasStopped {

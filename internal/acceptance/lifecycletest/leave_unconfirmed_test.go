@@ -181,3 +181,30 @@ func TestLeaveAtNewAddress(t *testing.T) {
 		}
 	})
 }
+
+// A node is cut off while a peer is stopping, so the last link that it loses may be the one to that peer. It must not take itself for
+// the last node of a scale-down.
+func TestCutWhilePeerStops(t *testing.T) {
+	gossiptest.RunSeeds(t, 30, func(s *gossiptest.Sim) {
+		s.SkipCheck() // the cut does not heal
+		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, h.Config())} })
+		s.RunFor(10 * time.Second)
+		s.At(s.Now()+time.Duration(s.Rand().Int64N(int64(5*time.Millisecond))), func() { c.Partition(2) })
+		_ = c.App(0).Shutdown(s.Context()) // may have chosen the node that is cut off
+		s.RunFor(15 * time.Second)
+
+		nodetest.Must(s, c.App(2).AddInfo("last", nil, 0))
+		if err := c.App(2).Shutdown(s.Context()); !errors.Is(err, gossip.ErrTooFewPeers) {
+			s.Errorf("Shutdown = %v, want ErrTooFewPeers", err)
+		}
+	})
+}
+
+// A lingering application keeps running after its node has shut down.
+type lingering struct{ *gossip.Gossip }
+
+func (l lingering) Run(ctx context.Context) error {
+	err := l.Gossip.Run(ctx)
+	<-ctx.Done()
+	return err
+}
