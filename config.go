@@ -68,6 +68,7 @@ type Config struct {
 	// address are ignored, so all nodes can use the same list.
 	//
 	// A seed may also be the text form of any address in the network of the node's transport, such as "ws:10.0.0.1:7946".
+	// With a transport from package msgtransport, a seed such as "redis:*" means any other node on the broker.
 	//
 	// If many seeds do not respond, as in a subnet, set WaitReady. Start may otherwise return before the node has found
 	// its cluster. Among more than eight such seeds, a wrong key or cluster ID may only be logged instead of failing

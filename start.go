@@ -149,7 +149,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if c.WaitReady && (err == nil || contexts.Err(ctx) != nil) {
 		return n.WaitReady(ctx) // also explains why the time ran out
 	}
-	if why := n.CheckReady(); err == nil && !joined && why != nil && n.Status().Partitioned {
+	if why := n.CheckReady(); err == nil && !joined && why != nil && (n.Status().Partitioned || errors.Is(why, seeds.ErrNobody)) {
 		n.log(cfg.Logger, func() {
 			cfg.Logger.Warn("node started alone, because it could not join its seeds",
 				nodelog.SelfKey, uint64(n.GetNodeID()), "err", why, nodelog.SelfNameKey, cfg.Name)

@@ -370,6 +370,9 @@ slow() {
 
 bottlenecks() { GRAPEVINE_FULL=$(size 0 1) .ci/released/bottlenecks -v | grep -v '^=== '; }
 
+# Release 11 has no msgtransport.
+discovery() { GRAPEVINE_FULL=1 LINKED_RELEASES=12 .ci/released/linked internal/acceptance/discoverytest -v | grep -v '^=== '; }
+
 narrow() {
 	need_root
 	.ci/narrow

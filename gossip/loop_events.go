@@ -34,9 +34,11 @@ func (l *loop) handleEvent(event core.Event) {
 		k.reported = true
 		e.peer.Dialed = k.dialed
 		e.peer.DialOnly = k.isDialOnly
-		if e.peer.Addr.IsZero() {
+		if e.peer.Addr.IsZero() || k.dialed && isAnyNode(e.peer.Addr) {
 			e.peer.Addr = k.addr
 		}
+	} else if e.Kind == core.DialFailed && l.dials.err != nil && isAnyNode(e.peer.Addr) {
+		e.peer.Addr = l.dials.failedAddr
 	}
 
 	l.noteEvent(&e)
@@ -83,6 +85,7 @@ func (l *loop) noteEvent(e *coreEvent) {
 func (l *loop) reactTo(e coreEvent) {
 	switch k := e.link; e.Kind {
 	case core.LinkUp:
+		l.discovery.setAlone(false)
 		if e.peer.Dialed {
 			l.g.unreachable.Delete(e.peer.NodeID)
 		}

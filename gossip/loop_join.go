@@ -26,6 +26,7 @@ type joining struct {
 	state           *statusDraft
 	calls           pendingCalls
 	isolation       *isolation
+	discovery       *discovery
 	caughtUp, ready chan<- struct{} // the channels of Gossip
 	whyNotReady     func() error
 	endWarmUp       func() bool
@@ -80,7 +81,7 @@ func (j *joining) check() {
 	case j.isSynced && j.state.hasLink():
 		r.peers = 1
 		r.err = j.checkOwnOrigins()
-	case !j.core.Alone() || !j.core.Restored():
+	case !j.core.Alone() || !j.core.Restored() || j.seeksAnother():
 		return
 	default:
 		r.err = j.refusedByOthers()
@@ -117,11 +118,19 @@ func (j *joining) linksChanged() {
 	}
 }
 
+// seeksAnother reports whether the node has been refused, but the seed "*" may yet lead to a node that admits it.
+func (j *joining) seeksAnother() bool {
+	return j.discovery.mayFindAnother() && slices.ContainsFunc(j.isolation.failures(), func(a Attempt) bool { return failsStart(a.Err) })
+}
+
 // refusedByOthers returns an error if this node has no link because of an authorization, cluster ID or protocol
 // version mismatch with a peer, or because of a peer's Limits.Origins. Otherwise it returns nil. It ignores the
 // seeds that may belong to another cluster; see attempts.recordDial.
-func (j *joining) refusedByOthers() error {
-	for _, a := range j.isolation.failures() {
+func (j *joining) refusedByOthers() error { return firstRefusal(j.isolation.failures()) }
+
+// firstRefusal returns the error of refusedByOthers for the given failures.
+func firstRefusal(failures []Attempt) error {
+	for _, a := range failures {
 		if isRefusal(a.Err) && !errors.Is(a.Err, seeds.ErrStranger) {
 			return fmt.Errorf("link to %v refused: %w", a.Addr, a.Err)
 		}
@@ -294,6 +303,7 @@ type attempts struct {
 	loopEnv
 	state     *statusDraft
 	isolation *isolation
+	discovery *discovery
 
 	all []attempt // ordered from oldest to newest
 }
@@ -321,7 +331,11 @@ func (a *attempts) begin(addr transport.Addr) {
 // the first node of a cluster could otherwise never start. The refusal is logged, because this node may be the one at fault.
 // A refusal because of Limits.Origins is never marked, because it comes from the node's own cluster.
 func (a *attempts) recordDial(addr transport.Addr, err error, mayMeetStranger bool) {
-	if mayMeetStranger && (failsStart(err) || refusedByTransport(err)) && !errors.Is(err, errOrigins) {
+	isRefused := (failsStart(err) || refusedByTransport(err)) && !errors.Is(err, errOrigins)
+	if isRefused {
+		a.discovery.refusedBy(addr, err)
+	}
+	if isRefused && mayMeetStranger {
 		// The event has no Peer, so that all seeds share one rate limit.
 		a.log.Report(nodelog.Event{
 			Level: slog.LevelWarn,
@@ -333,10 +347,14 @@ func (a *attempts) recordDial(addr transport.Addr, err error, mayMeetStranger bo
 	a.record(addr, err)
 }
 
+// forget removes the outcome for addr.
+func (a *attempts) forget(addr transport.Addr) {
+	a.all = slices.DeleteFunc(a.all, func(x attempt) bool { return x.addr == addr })
+}
+
 func (a *attempts) record(addr transport.Addr, err error) {
-	if i := a.find(addr); i >= 0 {
-		a.all = slices.Delete(a.all, i, i+1)
-	} else if len(a.all) == maxAttempts {
+	a.forget(addr)
+	if len(a.all) == maxAttempts {
 		// An isolated node keeps the refusals, so that silent seeds do not displace the reason why it cannot join.
 		since := a.isolation.since
 		isSpare := func(x attempt) bool { return since == 0 || x.at < since || !failsStart(x.err) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -25,19 +26,25 @@ type dials struct {
 	attempts  *attempts
 	links     *links
 	resolvers *seeds.Finder
+	discovery *discovery
 
-	open int   // number of Transport.Dial calls that have not returned
-	err  error // error of the failed dial that the core is currently handling, for the log
+	open int // number of Transport.Dial calls that have not returned
+
+	// The failed dial that the core is currently handling, for the log.
+	err        error
+	failedAddr transport.Addr
 }
 
 // dialing is the state of one call to Transport.Dial.
 type dialing struct {
 	id       core.DialID
-	addr     transport.Addr
-	release  func() // cancels the dial's context and timeout once Dial has returned
-	reported bool   // whether the core has been told that the dial failed
+	addr     transport.Addr // replaced by found when the dial ends
+	release  func()         // cancels the dial's context and timeout once Dial has returned
+	reported bool           // whether the core has been told that the dial failed
 
 	mayMeetStranger bool // see core.Dial; also true for the address of a former peer
+
+	found atomic.Pointer[string] // the name of the node that the transport has chosen for the seed "*", or nil
 }
 
 // dial calls Transport.Dial on a new goroutine. Once Timers.Dial or the shorter to.Timeout has elapsed, the dial is
@@ -57,6 +64,9 @@ func (d *dials) dial(to core.Dial) {
 
 	d.open++
 	ctx, cancel := context.WithCancel(d.jobs.Context)
+	if isAnyNode(k.addr) {
+		ctx = d.discovery.withSearch(ctx, to, func(name string) { k.found.Store(&name) })
+	}
 	limit := d.cfg.Timers.Dial
 	if to.Timeout > 0 {
 		limit = min(limit, time.Duration(to.Timeout))
@@ -81,7 +91,7 @@ func (d *dials) dial(to core.Dial) {
 					k.release()
 					d.failed(k, err)
 				})
-			} else if !d.inbox.put(message{kind: inLinked, link: d.newLink(conn, k.addr, true), body: k}) {
+			} else if !d.inbox.put(message{kind: inLinked, link: d.newLink(conn, addr.WithServerName(""), true), body: k}) {
 				conn.Close()
 			}
 		}()
@@ -106,9 +116,29 @@ func (d *dials) linked(k *dialing, link *link) {
 		return
 	}
 	d.resolvers.NoteDialerResolves(remote.ToWire(k.addr))
+	if d.noteFound(k) {
+		link.addr = k.addr
+		d.attempts.begin(k.addr)
+	}
 	link.mayMeetStranger = k.mayMeetStranger
 	d.links.serve(link)
 	d.step(core.Input{Kind: core.InDialed, Dial: k.id, Link: link.id})
+}
+
+// noteFound reports whether k is a dial of the seed "*" that has led to a node. If so, it attributes the dial to that node, so that
+// errors name it.
+func (d *dials) noteFound(k *dialing) bool {
+	name := k.found.Load()
+	if name == nil {
+		if isAnyNode(k.addr) {
+			d.discovery.noteResult(transport.Addr{})
+		}
+		return false
+	}
+	d.attempts.forget(k.addr)
+	k.addr = transport.MakeAddr(k.addr.Network(), *name)
+	d.discovery.noteResult(k.addr)
+	return true
 }
 
 // failed tells the core that a dial has failed, unless that has already been reported.
@@ -118,8 +148,9 @@ func (d *dials) failed(k *dialing, err error) {
 	}
 	k.reported = true
 	d.stats.dialsFailed.Add(1)
+	d.noteFound(k)
 	d.attempts.recordDial(k.addr, err, k.mayMeetStranger)
-	d.err = err
+	d.err, d.failedAddr = err, k.addr
 	in := core.Input{Kind: core.InDialFailed, Dial: k.id}
 	switch {
 	case outOfFiles(err):

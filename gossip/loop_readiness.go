@@ -19,7 +19,7 @@ func (j *joining) checkReady() {
 		isStarted:       s.incarnation != 0,
 		hasLink:         s.hasLink(),
 		isCaughtUp:      s.caughtUp,
-		isConfirmed:     j.core.Ready(),
+		isConfirmed:     j.core.Ready() && !j.seeksAnother(),
 		isInterrupted:   j.core.IsInterrupted(),
 		lacksSeeds:      len(missing) > 0,
 		hasPartialSeeds: isPartial,

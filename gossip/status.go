@@ -22,6 +22,7 @@ type Status struct {
 	// Partitioned reports whether the node appears to be cut off from the cluster. It is true in two cases: the
 	// node has seen [KeySentinel], which has since expired; or the node has no links although it expects some. A
 	// node expects links if its resolvers list other nodes or have not responded, or if it sets [Config.DialOnly].
+	// The seed "*" of a message broker does not count while it leads to no other node, and no other member is alive.
 	Partitioned bool
 
 	// CaughtUp reports whether the node has received the entries that the cluster had when the node joined. It can

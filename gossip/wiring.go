@@ -62,6 +62,16 @@ func (l *loop) initLinks() {
 		loopEnv:   l.loopEnv,
 		state:     &l.state,
 		isolation: &l.isolation,
+		discovery: &l.discovery,
+	}
+
+	l.discovery = discovery{
+		loopEnv:   l.loopEnv,
+		core:      &l.core,
+		step:      l.step,
+		state:     &l.state,
+		resolvers: l.resolvers,
+		members:   &l.addresses,
 	}
 
 	l.links = links{
@@ -84,6 +94,7 @@ func (l *loop) initLinks() {
 		attempts:  &l.attempts,
 		links:     &l.links,
 		resolvers: l.resolvers,
+		discovery: &l.discovery,
 	}
 
 	l.isolation = isolation{
@@ -100,6 +111,7 @@ func (l *loop) initLinks() {
 		state:       &l.state,
 		calls:       l.calls,
 		isolation:   &l.isolation,
+		discovery:   &l.discovery,
 		caughtUp:    g.caughtUp,
 		ready:       g.ready,
 		whyNotReady: g.whyNotReady,

@@ -40,6 +40,7 @@ type conn struct {
 	isClosed bool // whether Close has been called
 	isQueued bool // whether c is in e.ready
 
+	openedAt                    instant // when the stream became open
 	phaseAt                     instant // when the stream entered its phase, unless that is open
 	readDeadline, writeDeadline instant
 	trimAt                      instant
@@ -256,12 +257,15 @@ func (c *conn) Close() error {
 	c.isClosed = true
 	c.readable.Broadcast()
 	c.writable.Broadcast()
+	now := c.e.now()
+	if l := c.e.lobby; l != nil {
+		l.linkClosed(now-c.openedAt, now)
+	}
 	if c.err != nil || c.e.closing >= maxClosing {
 		c.abort(net.ErrClosed)
 		return nil
 	}
 
-	now := c.e.now()
 	c.e.closing++
 	c.phaseAt = now
 	c.stream.close(now)

@@ -8,11 +8,21 @@
 //	if err != nil {
 //		return err
 //	}
-//	node, err := grapevine.Start(ctx, grapevine.Config{Transport: t, Seeds: []string{"mqtt:node-2"}, ...})
+//	node, err := grapevine.Start(ctx, grapevine.Config{Transport: t, Seeds: []string{"mqtt:*"}, ...})
 //
 // The package does everything else. It splits frames into messages, restores their order, retransmits those that are lost,
 // and slows down for a slow broker. It replaces a connection that has been silent for six seconds. The result is a
 // [streamtransport.Transport], with the same options and limits. DESIGN.md specifies the messages.
+//
+// # Seeds
+//
+// A seed is the address of another node, or has the name "*", which means any other node on the broker that has this seed too. No node
+// then needs a lasting name. A node that finds nobody does not conclude that its cluster is new, so with WaitReady the first node
+// waits until it is bootstrapped. docs/guide/brokers.md has complete programs.
+//
+// For that seed, all nodes publish to the inbox "_any_", which must not be the name of a node. Normally one of them subscribes to it,
+// through a second call of Broker.Connect. A dial of "*" returns a link to the node that it has found, or to the transport itself if
+// there is no other.
 //
 // # Encryption
 //

@@ -53,10 +53,11 @@ type endpoint struct {
 	outage   *outage       // nil while that connection works
 	pingTime time.Duration // the round-trip time of the latest ping
 	load     load          // of Conn.Publish
+	lobby    *lobby        // nil until "*" is dialed
 
 	unusable []transport.Addr // the addresses that reportUnusable has reported
 
-	strayAt, unpublishedAt, twinAt, slowAt instant // when the next notice of each kind is allowed
+	strayAt, unpublishedAt, twinAt, slowAt, unheardAt instant // when the next notice of each kind is allowed
 }
 
 func newEndpoint(addr transport.Addr, b Broker) *endpoint {
@@ -107,6 +108,9 @@ func (e *endpoint) Close() error {
 	e.mu.Lock()
 	e.cancel()
 	s, now := e.session, e.now()
+	if e.lobby != nil {
+		e.lobby.timer.Stop()
+	}
 	for _, c := range e.conns {
 		for s.isUp && c.stream.out.canSend() {
 			s.push(c.send(now))
@@ -135,11 +139,19 @@ func (e *endpoint) dial(ctx context.Context, to transport.Addr) (net.Conn, error
 		e.reportUnusable(to, err)
 		return nil, err
 	}
+	if to.String() == plugin.AnyNode && e.ctx.Err() == nil {
+		return e.dialAny(ctx)
+	}
+	return e.open(ctx, to.String())
+}
+
+// open opens a stream to the given inbox. The caller holds e.mu, which open releases while it waits.
+func (e *endpoint) open(ctx context.Context, peer string) (net.Conn, error) {
 	if e.ctx.Err() != nil {
 		return nil, net.ErrClosed
 	}
 	now := e.now()
-	c := e.newConn(to.String(), opening, now)
+	c := e.newConn(peer, opening, now)
 	c.update(now)
 	defer context.AfterFunc(ctx, func() {
 		e.mu.Lock()
@@ -163,12 +175,12 @@ func (e *endpoint) checkPeer(to transport.Addr) error {
 	switch {
 	case to.Network() != e.addr.Network():
 		err = fmt.Errorf("the address is in the network %q, but this node is in %q", to.Network(), e.addr.Network())
-	case !isName(to.String()):
+	case !isName(to.String()) && to.String() != plugin.AnyNode:
 		err = errBadName
 	default:
 		return nil
 	}
-	return fmt.Errorf("%w; write each seed separately, as %s:NAME", err, e.addr.Network())
+	return fmt.Errorf("%w; write each seed separately, as %[2]s:NAME or %[2]s:*", err, e.addr.Network())
 }
 
 // deliver handles a message that has arrived through s.
@@ -193,6 +205,8 @@ func (e *endpoint) deliver(s *session, data []byte) {
 	case m.to.run != e.run: // for an earlier process with this name, or for another one
 	case m.kind == kindPing:
 		s.pingReturned(&m, data, now)
+	case e.lobby != nil && m.to == e.lobby.id:
+		e.lobby.receive(&m, now)
 	default:
 		e.deliverToStream(s, &m, now)
 	}
@@ -222,7 +236,7 @@ func (e *endpoint) answerOpen(m *message, now instant) {
 
 // deliverToStream handles an ack, a segment, a close or a reset for this run.
 func (e *endpoint) deliverToStream(s *session, m *message, now instant) {
-	if m.kind == kindData {
+	if m.kind == kindData && m.from.run != e.run {
 		s.noteBacklog(now)
 	}
 	c := e.conns[m.to.serial]
@@ -239,19 +253,19 @@ func (e *endpoint) deliverToStream(s *session, m *message, now instant) {
 		// The dialer takes the message for lost, and tries again.
 	default:
 		before := c.stream.phase
-		if c.stream.receive(m, now) {
+		if c.stream.receive(m, now) && m.from.run != e.run {
 			s.aliveAt = now
 		}
 		if c.stream.phase != before {
-			e.establish(c, before, m.from)
+			e.establish(c, before, m.from, now)
 		}
 		c.update(now)
 	}
 }
 
 // establish completes the opening of a stream that has left the given phase.
-func (e *endpoint) establish(c *conn, before phase, remote end) {
-	c.remote = remote
+func (e *endpoint) establish(c *conn, before phase, remote end, now instant) {
+	c.remote, c.openedAt = remote, now
 	if before == halfOpen {
 		e.halfOpen = without(e.halfOpen, c)
 		e.backlog <- c // does not block, because only the holder of e.mu sends, and has checked the length
@@ -340,11 +354,16 @@ type outgoing struct {
 	data  []byte
 	kind  kind
 	conn  *conn // the sender, if that is a stream
+
+	isLobby bool // whether the message is a beacon, a check or an answer
+	isLocal bool // whether it bypasses the broker
 }
 
 func (e *endpoint) encode(inbox string, m *message) outgoing {
 	m.name = e.name
-	return outgoing{inbox: inbox, data: m.encode(), kind: m.kind}
+	// A node that is alone keeps dialing "*", which leads to itself. Those handshakes would quadruple its traffic.
+	isLocal := e.lobby != nil && m.kind != kindPing && inbox == e.addr.String()
+	return outgoing{inbox: inbox, data: m.encode(), kind: m.kind, isLocal: isLocal}
 }
 
 // flatten returns an error with only the text of err. The error of a dial or a link must not wrap one from the broker, or the

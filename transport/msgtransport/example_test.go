@@ -30,7 +30,7 @@ func (h *hub) Publish(inbox string, message []byte) error {
 func (h *hub) Close() error { return nil }
 
 // start starts a node whose links pass through the broker, encrypted with a key that all nodes share.
-func start(ctx context.Context, broker msgtransport.Broker, key []byte, name, seed string) (*grapevine.Node, error) {
+func start(ctx context.Context, broker msgtransport.Broker, key []byte, name string) (*grapevine.Node, error) {
 	keys, err := transport.NewKeyring(key)
 	if err != nil {
 		return nil, err
@@ -42,8 +42,8 @@ func start(ctx context.Context, broker msgtransport.Broker, key []byte, name, se
 	return grapevine.Start(ctx, grapevine.Config{
 		Cluster:   "demo",
 		Name:      name,
-		Transport: tr, // the node closes it
-		Seeds:     []string{"broker:" + seed},
+		Transport: tr,                   // the node closes it
+		Seeds:     []string{"broker:*"}, // any other node on the broker
 	})
 }
 
@@ -52,12 +52,12 @@ func Example() {
 	broker := msgtransport.Broker{Connect: new(hub).Connect}
 	key := []byte("use 32 bytes from crypto/rand...")
 
-	first, err := start(ctx, broker, key, "node-1", "node-1")
+	first, err := start(ctx, broker, key, "node-1") // waits five seconds for other nodes
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer first.Close()
-	second, err := start(ctx, broker, key, "node-2", "node-1")
+	second, err := start(ctx, broker, key, "node-2")
 	if err != nil {
 		log.Fatal(err)
 	}

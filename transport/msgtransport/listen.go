@@ -26,6 +26,9 @@ type Broker struct {
 	// function copies the message, does not block, and may be called concurrently and at any time. The subscription may
 	// become active shortly after Connect has returned.
 	//
+	// For the seed "*", the transport may also connect with the inbox "_any_", which all nodes share. That connection must not end the
+	// node's other one. It does not matter whether the broker passes a message to all subscribers of that inbox, or to one.
+	//
 	// A call may take up to 30 seconds. If the broker has several hosts, give each a timeout of a few seconds, so that a dead
 	// one leaves time for the others. While it is reconnecting, the transport makes further calls beside one that is slow, which
 	// get three seconds at first, and keeps the connection that it gets first. So do not let the calls wait for each other.

@@ -16,8 +16,13 @@ const (
 	maxName   = 64
 	fixedSize = 3 + 4 + 2*8 // of the fields from the version to the runs
 	maxHeader = len(magic) + fixedSize + 9*binary.MaxVarintLen64 + 1 + maxName
+)
 
-	flagUrgent = 1
+// These are the bits of the field flags.
+const (
+	flagUrgent = 1 << iota
+	flagHidden
+	flagListening
 )
 
 // A kind says what a message is for.
@@ -45,6 +50,9 @@ type message struct {
 	to, from end
 	name     []byte // the sender's inbox
 
+	isHidden    bool // in a beacon: other nodes must not find the sender
+	isListening bool // in an answer to a call: the sender has heard that call itself
+
 	stamp uint64 // the sender's clock in microseconds; increases with each message of a stream
 	echo  uint64 // the highest stamp that the sender has received on the stream, or zero
 	delay uint64 // the microseconds since it has received that stamp
@@ -65,7 +73,13 @@ func (m *message) numbers() [9]*uint64 {
 func (m *message) encode() []byte {
 	var flags byte
 	if m.isUrgent {
-		flags = flagUrgent
+		flags |= flagUrgent
+	}
+	if m.isHidden {
+		flags |= flagHidden
+	}
+	if m.isListening {
+		flags |= flagListening
 	}
 	header := append(make([]byte, 0, maxHeader), magic...)
 	header = append(header, version, byte(m.kind), flags)
@@ -98,6 +112,7 @@ func (m *message) decode(data []byte) error {
 		return errMalformed
 	}
 	m.kind, m.isUrgent = kind(rest[1]), rest[2]&flagUrgent != 0
+	m.isHidden, m.isListening = rest[2]&flagHidden != 0, rest[2]&flagListening != 0
 	length := binary.BigEndian.Uint32(rest[3:])
 	m.to.run, m.from.run = binary.BigEndian.Uint64(rest[7:]), binary.BigEndian.Uint64(rest[15:])
 	rest = rest[fixedSize:]

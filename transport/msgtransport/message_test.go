@@ -33,6 +33,7 @@ func goldenMessages(t testing.TB) map[string][]byte {
 
 func TestGoldenMessages(t *testing.T) {
 	session, a, b := end{0x0102030405060708, 1}, end{0x0102030405060708, 2}, end{0xf1f2f3f4f5f6f7f8, 300}
+	lobbyA, lobbyB := end{run: a.run}, end{run: b.run}
 	nameA, nameB := []byte("a"), []byte("node-B")
 	want := map[string]message{
 		"ping":   {kind: kindPing, to: session, from: session, name: nameA, stamp: 1000},
@@ -45,6 +46,14 @@ func TestGoldenMessages(t *testing.T) {
 		"gaps":  {kind: kindAck, to: a, from: b, name: nameB, stamp: 1e6 + 1, echo: 4000, ack: 1, held: 1<<63 | 1<<2, limit: 32768},
 		"close": {kind: kindClose, to: b, from: a, name: nameA, stamp: 5000, echo: 1e6 + 1, ack: 1, limit: 32780},
 		"reset": {kind: kindReset, to: a, from: b, name: nameB},
+
+		"beacon":  {kind: kindPing, from: lobbyA, name: nameA},
+		"call":    {kind: kindPing, isUrgent: true, from: lobbyA, name: nameA},
+		"hidden":  {kind: kindPing, isUrgent: true, isHidden: true, from: lobbyA, name: nameA},
+		"trial":   {kind: kindPing, isHidden: true, from: lobbyA, name: nameA, stamp: 1},
+		"check":   {kind: kindAck, to: lobbyB, from: lobbyA, name: nameA},
+		"checked": {kind: kindReset, to: lobbyA, from: lobbyB, name: nameB},
+		"called":  {kind: kindReset, isListening: true, to: lobbyA, from: lobbyB, name: nameB},
 	}
 
 	got := make(map[string]message)

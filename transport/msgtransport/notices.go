@@ -20,6 +20,7 @@ const (
 	unpublishedText = "message not published"
 	slowText        = "publishing to the broker is too slow"
 	unusableText    = "address cannot be reached through the broker"
+	unheardText     = "cannot listen for other nodes on the broker"
 	strayText       = "message from the broker ignored"
 )
 
@@ -91,6 +92,14 @@ func (e *endpoint) reportUnpublished(err error, now instant) {
 	if now >= e.unpublishedAt {
 		e.unpublishedAt = now + noticeInterval
 		e.notify(notice(unpublishedText, err))
+	}
+}
+
+// reportUnheard reports that the node has failed to listen in the lobby.
+func (e *endpoint) reportUnheard(err error, now instant) {
+	if now >= e.unheardAt {
+		e.unheardAt = now + noticeInterval
+		e.notify(notice(unheardText, err))
 	}
 }
 

@@ -85,8 +85,9 @@ func (s *session) confirm(ctx context.Context, extra time.Duration) error {
 			pingAt, interval = now+interval, min(2*interval, longest)
 		}
 
+		returned := s.nextPong
 		e.mu.Unlock()
-		err := s.sleep(ctx, min(pingAt, giveUpAt)-now, s.pong)
+		err := s.sleep(ctx, min(pingAt, giveUpAt)-now, returned)
 		e.mu.Lock()
 		if err != nil {
 			return err
@@ -176,10 +177,8 @@ func (s *session) pingReturned(m *message, data []byte, now instant) {
 	case m.stamp > s.pongStamp:
 		s.pongStamp, s.aliveAt = m.stamp, now
 		s.e.pingTime = min(now-instantOf(m.stamp), maxRoundTrip)
-		select {
-		case s.pong <- struct{}{}:
-		default:
-		}
+		close(s.nextPong)
+		s.nextPong = make(chan struct{})
 	}
 }
 

@@ -99,6 +99,9 @@ func (e *endpoint) maintain(s *session, took time.Duration) {
 	for s != nil {
 		upAt := e.now()
 		err := s.watch(e.ctx)
+		if e.leaveLobby(s) {
+			err = errDisplaced
+		}
 		if e.now()-upAt >= stableAfter {
 			r.pause = 0
 		}
@@ -134,11 +137,13 @@ func (r *reconnector) replace(s *session, err error) *session {
 			r.end(r.slow, errSuperseded)
 		}
 		// Behind a dead first host, only the slow attempt learns why the others refuse, so timeouts must not hide that.
-		if !errors.Is(err, errNoResponse) {
+		switch {
+		case err == errDisplaced: // the lobby has reported that, and the broker works
+		case errors.Is(err, errNoResponse):
+			e.reportOutage(fmt.Errorf("%w; before that: %w", err, reason))
+		default:
 			reason = err
 			e.reportOutage(err)
-		} else {
-			e.reportOutage(fmt.Errorf("%w; before that: %w", err, reason))
 		}
 		if r.slow == nil && s.ctx.Err() == nil && !s.isConnected() {
 			r.keep(s, attemptAt)
@@ -259,6 +264,9 @@ func (e *endpoint) resume(s *session) {
 	for _, c := range e.conns {
 		c.stream.retry(now) // the previous connection has lost its last messages
 		c.update(now)
+	}
+	if e.lobby != nil {
+		e.lobby.resume(now)
 	}
 	s.work.Signal()
 }

@@ -13,6 +13,9 @@ const (
 	// maxQueued is the number of messages in a session's queue from which resets and opens are dropped.
 	maxQueued = 4096
 
+	// maxReplies is the number of checks and answers of the lobby that can wait. Further ones are dropped.
+	maxReplies = 2 * replyBurst
+
 	// closeTimeout limits the wait for the broker to take the last messages, and the wait for Conn.Close.
 	closeTimeout = 500 * time.Millisecond
 )
@@ -27,22 +30,25 @@ type session struct {
 	ctx       context.Context // canceled, with the reason, when the session ends
 	fail      context.CancelCauseFunc
 	connected chan struct{} // closed when Connect has succeeded
-	pong      chan struct{} // receives a value when a ping has returned
 	released  chan struct{} // closed when Connect has failed, or Conn.Close has returned
 	closeErr  error         // a mistake of Conn.Close; set before released is closed
 
 	// The endpoint's mutex guards the following fields.
 	work        sync.Cond  // wakes the publisher
 	queue       []outgoing // pings, resets, answers to opens, and the last messages of a transport that closes
+	replies     []outgoing // checks and answers of the lobby, which enter queue one at a time, so that a flood cannot delay the pings
 	isQueueTurn bool       // whether queue comes before the streams, with which it alternates
 	isUp        bool       // whether the subscription is known to work, so that streams may send
 	publishedAt instant    // when the current call of Publish began, or never
 	publishedTo string     // the inbox of that call
 
-	aliveAt   instant // when a message last showed that the connection works
-	pingStamp uint64  // of the last ping that was sent
-	pongStamp uint64  // the highest that has returned
-	hasStrays bool    // whether a message could not be decoded
+	aliveAt   instant       // when a message last showed that the connection works
+	pingStamp uint64        // of the last ping that was sent
+	pongStamp uint64        // the highest that has returned
+	nextPong  chan struct{} // closed and replaced when a ping returns
+	hasStrays bool          // whether a message could not be decoded
+
+	isDisplaced bool // whether the broker has ended the connection in favor of the lobby's
 
 	// These fields count the messages that arrive before the first ping of Listen returns.
 	stale        int
@@ -56,7 +62,7 @@ func (e *endpoint) newSession() (*session, error) {
 	s := &session{
 		e:           e,
 		connected:   make(chan struct{}),
-		pong:        make(chan struct{}, 1),
+		nextPong:    make(chan struct{}),
 		released:    make(chan struct{}),
 		publishedAt: never,
 	}
@@ -97,19 +103,9 @@ func (s *session) isConnected() bool {
 // run connects, publishes until the session ends, and closes the connection.
 func (s *session) run() {
 	defer close(s.released)
-	var conn Conn
-	err := call("Broker.Connect", func() (err error) {
-		conn, err = s.e.broker.Connect(s.ctx, s.e.addr.String(), func(message []byte) { s.e.deliver(s, message) })
-		return err
-	})
-	if err == nil && conn == nil {
-		err = callout.Mistake("Broker.Connect", "returned neither a connection nor an error, but must return one of them")
-	}
+	conn, err := s.e.connectTo(s.ctx, s.e.addr.String(), func(message []byte) { s.e.deliver(s, message) })
 	if err != nil {
-		s.fail(fmt.Errorf("connect to the broker: %w", err))
-		if conn != nil && callout.IsMistake(err) { // Connect has succeeded, but has returned a nil pointer as its error
-			_ = call("Conn.Close", conn.Close)
-		}
+		s.fail(err)
 		return
 	}
 
@@ -122,12 +118,31 @@ func (s *session) run() {
 	<-s.ctx.Done()
 
 	s.e.mu.Lock()
-	s.isUp, s.queue = false, nil
+	s.isUp, s.queue, s.replies = false, nil, nil
 	s.work.Signal()
 	s.e.mu.Unlock()
 	if err := call("Conn.Close", conn.Close); callout.IsMistake(err) {
 		s.closeErr = err
 	}
+}
+
+// connectTo calls Broker.Connect. The caller must close the connection unless there is an error.
+func (e *endpoint) connectTo(ctx context.Context, inbox string, deliver func([]byte)) (Conn, error) {
+	var conn Conn
+	err := call("Broker.Connect", func() (err error) {
+		conn, err = e.broker.Connect(ctx, inbox, deliver)
+		return err
+	})
+	if err == nil && conn == nil {
+		err = callout.Mistake("Broker.Connect", "returned neither a connection nor an error, but must return one of them")
+	}
+	if err == nil {
+		return conn, nil
+	}
+	if conn != nil && callout.IsMistake(err) { // Connect has succeeded, but has returned a nil pointer as its error
+		_ = call("Conn.Close", conn.Close)
+	}
+	return nil, fmt.Errorf("connect to the broker: %w", err)
 }
 
 // call calls a method of the adapter, and turns a panic, runtime.Goexit or a nil pointer as an error into an error.
@@ -153,8 +168,14 @@ func (s *session) publish(conn Conn) error {
 		if !ok {
 			return nil
 		}
+		if out.isLocal {
+			s.e.deliver(s, out.data)
+			continue
+		}
 		err := callout.Vet("Conn.Publish", conn.Publish(out.inbox, out.data))
 		switch {
+		case out.isLobby:
+			s.lobbyPublished(out.inbox, err)
 		case err == nil:
 		case out.kind == kindPing:
 			return err
@@ -174,6 +195,10 @@ func (s *session) take() (_ outgoing, ok bool) {
 	s.publishedAt = never
 	for s.ctx.Err() == nil {
 		now := s.e.now()
+		if len(s.queue) == 0 && len(s.replies) > 0 {
+			s.queue = append(s.queue, s.replies[0])
+			s.replies[0], s.replies = outgoing{}, s.replies[1:]
+		}
 		var out outgoing
 		if s.isUp && (len(s.queue) == 0 || !s.isQueueTurn) {
 			out, ok = s.e.dequeue(now)
@@ -208,6 +233,27 @@ func (s *session) publishFailed(out outgoing, err error) {
 	}
 	if len(s.queue) <= maxQueued {
 		s.ping()
+	}
+}
+
+// lobbyPublished records the result of Publish for a message of the lobby. An error is not reported, because a broker may refuse
+// messages for a lobby without a listener, and for a node that has gone. It only explains why a listener hears nothing.
+func (s *session) lobbyPublished(inbox string, err error) {
+	s.e.mu.Lock()
+	defer s.e.mu.Unlock()
+	if err != nil {
+		s.publishedAt = never // as in publishFailed
+	}
+	if inbox == lobbyInbox {
+		s.e.lobby.attempts.publishErr = err
+	}
+}
+
+// pushReply queues a check or an answer of the lobby, unless too many are waiting. The caller holds the mutex.
+func (s *session) pushReply(out outgoing) {
+	if s.isUp && len(s.replies) < maxReplies {
+		s.replies = append(s.replies, out)
+		s.work.Signal()
 	}
 }
 

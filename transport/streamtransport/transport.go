@@ -143,14 +143,15 @@ func (t *Transport) Accept() (transport.Link, error) {
 // from the Dialer or the TLS handshake. It also wraps transport.ErrUnauthorized if either side rejects the other's
 // certificate.
 func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	l, err := t.dial(ctx, to)
+	l, err := t.dial(ctx, &to)
 	if err != nil {
 		return nil, endpoint.DialError(to, endpoint.ExplainDial(err, t.opts.TLS, t.opts.DialTLS))
 	}
 	return l, nil
 }
 
-func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) {
+// dial may change *to, as connect does.
+func (t *Transport) dial(ctx context.Context, to *transport.Addr) (*link, error) {
 	if err := cmp.Or(t.closedErr(), ctx.Err()); err != nil {
 		return nil, err
 	}
@@ -178,11 +179,14 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 }
 
 // connect opens a connection and performs the handshake, without the configured TLS if skipTLS is set. It gives up when
-// ctx is done.
-func (t *Transport) connect(ctx context.Context, to transport.Addr, skipTLS bool) (*link, error) {
+// ctx is done. If the Dialer has chosen a node for the address "*", connect changes *to to the address of that node.
+func (t *Transport) connect(ctx context.Context, to *transport.Addr, skipTLS bool) (*link, error) {
 	conn, err := t.opts.Dialer(ctx, to.WithServerName(""))
 	if err != nil {
 		return nil, err
+	}
+	if named, ok := conn.(plugin.NamedConn); ok && to.String() == plugin.AnyNode {
+		*to = transport.MakeAddr(to.Network(), string(named.ServerName())).WithServerName(to.ServerName())
 	}
 	conn = guard.NewConn(conn)
 	if !t.track(conn) {
@@ -191,7 +195,7 @@ func (t *Transport) connect(ctx context.Context, to transport.Addr, skipTLS bool
 	}
 	l := &link{transport: t, raw: conn, peer: transport.Peer{Addr: to.WithServerName(""), Plaintext: skipTLS}}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	err = l.handshake(ctx, to)
+	err = l.handshake(ctx, *to)
 	if err == nil {
 		err = guard.EndHandshake(conn)
 	}

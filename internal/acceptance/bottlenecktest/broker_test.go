@@ -62,7 +62,13 @@ func (s *subscriber) Publish(inbox string, m []byte) error {
 	if !s.subscribers[s] {
 		return errors.New("connection lost")
 	}
-	s.send(numberOf(s.inbox), numberOf(inbox), 1, func() { s.fanOut(inbox, m) })
+	copies := 0 // each counts as a message
+	for to := range s.subscribers {
+		if to.inbox == inbox {
+			copies++
+		}
+	}
+	s.send(numberOf(s.inbox), numberOf(inbox), float64(max(copies, 1)), func() { s.fanOut(inbox, m) })
 	return nil
 }
 

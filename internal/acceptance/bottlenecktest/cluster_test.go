@@ -46,6 +46,7 @@ type layout struct {
 
 	allSeeds bool // every node is a seed, as behind one DNS name
 	aliases  bool // the seeds are given by other addresses than they advertise
+	anySeed  bool // the only seed is "*", which needs a broker
 	hasSites bool // only the traffic between two sites is limited; see betweenSites
 	dialOnly bool // all nodes but the seeds are dial-only
 	release  int  // an earlier release that some nodes run, or 0
@@ -57,6 +58,9 @@ func (l layout) String() string {
 	if l.aliases {
 		name += "_aliases"
 	}
+	if l.anySeed {
+		name += "_any"
+	}
 	if l.release != 0 {
 		name += fmt.Sprint("_release_", l.release)
 	}
@@ -64,6 +68,9 @@ func (l layout) String() string {
 }
 
 func (l layout) seedList() (list []string) {
+	if l.anySeed {
+		return []string{network + ":*"}
+	}
 	for i := range l.nodes {
 		seed := network + ":" + nameOf(i)
 		if l.aliases {

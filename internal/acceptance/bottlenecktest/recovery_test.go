@@ -54,6 +54,9 @@ func TestOutage(t *testing.T) {
 		layout{nodes: 10, capacity: 200, unit: messages},
 		layout{nodes: 20, capacity: 600, unit: messages},
 		layout{nodes: 50, capacity: 3000, unit: messages},
+		layout{nodes: 10, capacity: 200, unit: messages, anySeed: true},
+		layout{nodes: 20, capacity: 600, unit: messages, anySeed: true},
+		layout{nodes: 50, capacity: 3000, unit: messages, anySeed: true},
 		layout{nodes: 10, capacity: 300, unit: packets},
 		layout{nodes: 30, capacity: 1500, unit: packets},
 		layout{nodes: 10, capacity: 500, unit: kilobits},
@@ -77,6 +80,7 @@ func TestOutagesOfOtherLengths(t *testing.T) {
 	for _, d := range []time.Duration{4 * time.Second, 7 * time.Second, 65 * time.Second} {
 		t.Run(d.String(), func(t *testing.T) {
 			recovers(t, time.Minute, func(c *cluster) { c.net.cut(d, everywhere) },
+				layout{nodes: 10, capacity: 200, unit: messages, anySeed: true},
 				layout{nodes: 10, capacity: 600, unit: kilobits},
 				layout{nodes: 30, capacity: 3000, unit: kilobits},
 			)
@@ -94,6 +98,7 @@ func TestCongestionByOtherTraffic(t *testing.T) {
 	}
 	recovers(t, time.Minute, congest,
 		layout{nodes: 10, capacity: 250, unit: messages},
+		layout{nodes: 10, capacity: 250, unit: messages, anySeed: true},
 		layout{nodes: 10, capacity: 600, unit: kilobits},
 	)
 }
@@ -102,6 +107,7 @@ func TestCongestionByOtherTraffic(t *testing.T) {
 func TestPartitionBetweenSites(t *testing.T) {
 	recovers(t, 30*time.Second, func(c *cluster) { c.net.cut(20*time.Second, betweenSites) },
 		layout{nodes: 10, capacity: 150, unit: messages, hasSites: true},
+		layout{nodes: 10, capacity: 150, unit: messages, hasSites: true, anySeed: true},
 		layout{nodes: 10, capacity: 150, unit: packets, hasSites: true},
 		layout{nodes: 10, capacity: 400, unit: kilobits, hasSites: true},
 		layout{nodes: 30, capacity: 1000, unit: kilobits, hasSites: true},
@@ -115,6 +121,7 @@ func TestRestartOfAllNodes(t *testing.T) {
 	}
 	recovers(t, 30*time.Second, restart,
 		layout{nodes: 10, capacity: 200, unit: messages},
+		layout{nodes: 10, capacity: 200, unit: messages, anySeed: true},
 		layout{nodes: 10, capacity: 300, unit: packets},
 		layout{nodes: 10, capacity: 500, unit: kilobits},
 		layout{nodes: 30, capacity: 2600, unit: kilobits},
@@ -132,6 +139,7 @@ func TestBurst(t *testing.T) {
 	}
 	recovers(t, 2*time.Minute, burst,
 		layout{nodes: 10, capacity: 400, unit: messages},
+		layout{nodes: 10, capacity: 400, unit: messages, anySeed: true},
 		layout{nodes: 10, capacity: 800, unit: packets},
 		layout{nodes: 10, capacity: 4000, unit: kilobits},
 	)
@@ -141,6 +149,7 @@ func TestBurst(t *testing.T) {
 func TestOutageWithDialOnlyNodes(t *testing.T) {
 	recovers(t, 30*time.Second, outage,
 		layout{nodes: 10, capacity: 200, unit: messages, dialOnly: true},
+		layout{nodes: 10, capacity: 200, unit: messages, dialOnly: true, anySeed: true},
 		layout{nodes: 10, capacity: 300, unit: packets, dialOnly: true},
 		layout{nodes: 10, capacity: 500, unit: kilobits, dialOnly: true},
 		layout{nodes: 30, capacity: 2600, unit: kilobits, dialOnly: true},

@@ -100,7 +100,8 @@ func TestGuide(t *testing.T) {
 	}
 	sources = slices.DeleteFunc(sources, func(name string) bool { return !strings.HasPrefix(path.Base(name), "example_") })
 	sources = append(sources, "examples/service/main.go", "examples/service/presence.go", "examples/service/blocklist.go",
-		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go")
+		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go",
+		"examples/plugins/testdata/guide/workers/main.go", "examples/plugins/testdata/guide/settings/main.go")
 	for _, page := range pages(t, root) {
 		if dir := path.Dir(page); dir != "docs/guide" && dir != "docs/reference" {
 			continue

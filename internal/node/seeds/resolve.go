@@ -111,8 +111,8 @@ func (s *resolverState) nameNotFound() bool {
 	return errors.As(s.lastErr, &missing) && missing.IsNotFound
 }
 
-func (s *resolverState) hasOthers(own wire.Addr) bool {
-	return slices.ContainsFunc(s.addrs, func(a wire.Addr) bool { return a != own })
+func (s *resolverState) hasOthers(except ...wire.Addr) bool {
+	return slices.ContainsFunc(s.addrs, func(a wire.Addr) bool { return !slices.Contains(except, a) })
 }
 
 // lookedUp returns the distinct host:port names from which the addresses of s were resolved.
@@ -127,15 +127,15 @@ func (s *resolverState) lookedUp() (names []wire.Addr) {
 	return slices.Compact(names)
 }
 
-// othersResolved summarizes the resolvers' results for the core: whether they include any address besides this
-// node's (the argument own), and whether the results are complete.
-func othersResolved(all []*resolverState, own wire.Addr) core.Others {
+// othersResolved summarizes the resolvers' results for the core: whether they include any address besides the
+// given ones, and whether the results are complete.
+func othersResolved(all []*resolverState, except ...wire.Addr) core.Others {
 	named, complete := false, true
 	for _, s := range all {
 		if !s.succeeded && !s.nameNotFound() {
 			return core.SomeOthers
 		}
-		named = named || s.hasOthers(own)
+		named = named || s.hasOthers(except...)
 		complete = complete && s.cancel == nil && s.lastErr == nil
 	}
 	switch {
@@ -185,6 +185,7 @@ type Finder struct {
 	all []*resolverState
 
 	formerPeers []wire.Addr // the peers of the previous run, while they take the place of the seeds
+	vacant      wire.Addr   // see SetVacant
 
 	round     uint64      // number of the current or most recent round
 	active    bool        // whether a round is in progress
@@ -314,8 +315,8 @@ func (r *Finder) sendResolved() {
 		r.formerPeers = addrs
 	}
 	addrs = slices.Concat(addrs, r.namesToDial())
-	if r.MayHaveOthers() {
-		others = othersResolved(r.all, own)
+	if r.mayHaveOthers(own) {
+		others = othersResolved(r.all, r.notOthers()...)
 	}
 	r.cfg.Changed()
 	r.cfg.Step(core.Input{
@@ -414,9 +415,27 @@ func (r *Finder) ForgetName(a wire.Addr) {
 }
 
 // MayHaveOthers reports whether any resolver has returned another node, or has not succeeded yet.
-func (r *Finder) MayHaveOthers() bool {
-	own := r.cfg.Addr
-	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return !s.succeeded || s.hasOthers(own) })
+func (r *Finder) MayHaveOthers() bool { return r.mayHaveOthers(r.notOthers()...) }
+
+// notOthers returns the addresses that are known to lead to no other node.
+func (r *Finder) notOthers() []wire.Addr {
+	if r.vacant == (wire.Addr{}) {
+		return []wire.Addr{r.cfg.Addr}
+	}
+	return []wire.Addr{r.cfg.Addr, r.vacant}
+}
+
+func (r *Finder) mayHaveOthers(except ...wire.Addr) bool {
+	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return !s.succeeded || s.hasOthers(except...) })
+}
+
+// SetVacant records that the given seed leads to no other node at present, or that there is no such seed if it is the zero value. The
+// core keeps dialing that seed, and waits for it before the node is ready. But the seed no longer counts as another node.
+func (r *Finder) SetVacant(seed wire.Addr) {
+	if seed != r.vacant {
+		r.vacant = seed
+		r.cfg.Jobs.Post(r.Resend) // the core may be in a step
+	}
 }
 
 // Failures calls f with the name of each resolver whose last call has failed, the monotonic time at which that call

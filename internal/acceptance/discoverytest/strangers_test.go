@@ -1,0 +1,285 @@
+package discoverytest
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// mistakes are the ways in which a node can be misconfigured, with the error of its start.
+var mistakes = []struct {
+	name string
+	spec spec
+	err  error
+}{
+	{"wrong key", spec{key: "a key that no good node has ever had"}, transport.ErrUnauthorized},
+	{"no key", spec{isPlaintext: true}, transport.ErrUnauthorized},
+	{"other cluster", spec{change: func(c *grapevine.Config) { c.Cluster = "bank" }}, gossip.ErrOtherCluster},
+}
+
+// intrude starts a misconfigured node while the others are out of its reach, and makes it the only listener.
+func (w *world) intrude(s spec) *node {
+	w.t.Helper()
+	s.name, s.bootstraps = "stranger", true
+	w.locked(func() { w.side[s.name] = -2 })
+	n, err := w.try(s)
+	w.check(err)
+	w.locked(func() {
+		delete(w.side, s.name)
+		w.end(func(c *client) bool { return c.inbox == lobby && c.process != s.name })
+	})
+	return n
+}
+
+func TestStrangerKeepsNobodyOut(t *testing.T) {
+	t.Parallel()
+	for _, m := range mistakes {
+		for _, size := range []int{1, 3} {
+			t.Run(fmt.Sprint(m.name, "/nodes=", size), func(t *testing.T) {
+				run(t, func(w *world) {
+					nodes := w.form(size, spec{})
+					stranger := w.intrude(m.spec)
+					for i := range 3 {
+						start := time.Now()
+						nodes = append(nodes, w.start(1, spec{bootstraps: i == 1, timeout: time.Minute})...)
+						w.recorded("ready", time.Since(start).Seconds())
+						time.Sleep(time.Duration(w.seed) * 2 * time.Second)
+					}
+					stranger.Close()
+					w.wantRecovery(nodes)
+				})
+			})
+		}
+	}
+}
+
+func TestStrangerKeepsNoHalvesApart(t *testing.T) {
+	t.Parallel()
+	run(t, func(w *world) {
+		nodes := w.halves(3)
+		stranger := w.intrude(mistakes[w.seed%3].spec)
+		w.wantWhole(6*time.Minute, nodes)
+		stranger.Close()
+		w.wantRecovery(nodes)
+	})
+}
+
+func TestRefusalFailsStart(t *testing.T) {
+	t.Parallel()
+	for _, m := range mistakes {
+		t.Run(m.name, func(t *testing.T) {
+			run(t, func(w *world) {
+				nodes := w.form(1+int(w.seed%3), spec{})
+				s := m.spec
+				s.bootstraps, s.timeout = true, time.Minute
+				n, result := w.launch(s)
+				time.Sleep(9 * time.Second)
+				if n.CheckReady() == nil {
+					w.t.Error("the node is ready although it has been refused")
+				}
+				err := <-result
+				if !errors.Is(err, m.err) || !strings.Contains(err.Error(), "link to pod-") || strings.Contains(err.Error(), "*") {
+					w.t.Errorf("Start = %v, want %q with the name of a node", err, m.err)
+				}
+				for _, n := range append(nodes, n) {
+					if n.log.Count("addr=*")+n.log.Count("dial *: transport") > 0 {
+						w.t.Errorf("the log of %s blames the seed:\n%s", n.name, n.log)
+					}
+				}
+				w.wantRecovery(nodes)
+			})
+		})
+	}
+}
+
+func TestRefusalExplainsTimeout(t *testing.T) {
+	t.Parallel()
+	run(t, func(w *world) {
+		w.form(1, spec{})
+		s := mistakes[0].spec
+		s.timeout, s.change = 10*time.Second, func(c *grapevine.Config) { c.WaitReady = w.seed%2 == 1 }
+		if _, err := w.try(s); !errors.Is(err, context.DeadlineExceeded) || !errors.Is(err, transport.ErrUnauthorized) {
+			w.t.Errorf("Start = %v, want the deadline and the refusal", err)
+		}
+	})
+}
+
+// Nodes that share a wrong key find each other, so their start does not fail. They join the cluster once their key is right.
+func TestRefusedGroupWaits(t *testing.T) {
+	t.Parallel()
+	run(t, func(w *world) {
+		nodes := w.form(3, spec{})
+		keys, err := transport.NewKeyring([]byte(mistakes[0].spec.key))
+		w.check(err)
+		s := spec{timeout: time.Hour, tls: keysOf(keys)}
+		first, firstResult := w.launch(s)
+		second, secondResult := w.launch(s)
+		time.Sleep(15 * time.Minute)
+		w.wantText("CheckReady", errors.Join(first.CheckReady(), second.CheckReady()), "link to pod-", "refused", "bootstrap only if")
+
+		w.check(keys.Set([]byte(rightKey)))
+		nodes = append(nodes, first, second)
+		w.wantWhole(6*time.Minute, nodes)
+		w.check(errors.Join(<-firstResult, <-secondResult))
+		w.wantRecovery(nodes)
+	})
+}
+
+// forge returns a message that a client without a subscription might publish to the lobby: junk, or a beacon with any flags.
+func forge(random *rand.Rand, nodes []*node) []byte {
+	name := fmt.Sprint("ghost-", random.Uint32())
+	if random.IntN(5) == 0 {
+		name = nodes[random.IntN(len(nodes))].name
+	}
+	m := []byte{0x89, 'G', 'V', 1, 1, byte(random.IntN(8))}
+	m = append(m, make([]byte, 4+8)...)
+	m = binary.BigEndian.AppendUint64(m, 1+random.Uint64N(9))
+	m = slices.Concat(m, make([]byte, 9), []byte{byte(len(name))}, []byte(name))
+	if random.IntN(10) == 0 {
+		m[random.IntN(len(m))] = byte(random.Uint32())
+	}
+	return m
+}
+
+func TestFloodInLobby(t *testing.T) {
+	t.Parallel()
+	run(t, func(w *world) {
+		const perSecond = 500
+		nodes := w.form(3, spec{})
+		members := slices.Clone(nodes)
+		ctx, cancel := context.WithCancel(w.t.Context())
+		defer cancel()
+		go func() {
+			for ; ctx.Err() == nil; time.Sleep(10 * time.Second / perSecond) {
+				w.locked(func() {
+					before := w.messages
+					for range 10 {
+						_ = w.route("stranger", lobby, forge(w.random, members)) // the inbox exists
+					}
+					w.messages = before
+				})
+			}
+		}()
+
+		time.Sleep(20 * time.Second)
+		start := time.Now()
+		nodes = append(nodes, w.start(1, spec{timeout: 5 * time.Minute})...)
+		w.recorded("ready", time.Since(start).Seconds())
+		time.Sleep(20 * time.Second)
+		perNode := w.rate(20*time.Second) / float64(len(nodes))
+		w.recorded("messages per node", perNode)
+		if perNode > 50 {
+			w.t.Errorf("each node causes %.0f messages a second, want at most 50", perNode)
+		}
+		for _, n := range members {
+			if n.log.Count("no connection")+n.log.Count("ping timeout") > 0 {
+				w.t.Errorf("%s has lost its connection or a link:\n%s", n.name, n.log)
+			}
+		}
+		cancel()
+		w.split(nodes)
+		w.wantRecovery(nodes)
+	})
+}
+
+func TestDeniedLobbyIsNamed(t *testing.T) {
+	t.Parallel()
+	for _, denied := range []string{"publish", "subscribe"} {
+		t.Run(denied, func(t *testing.T) {
+			run(t, func(w *world) {
+				w.locked(func() { w.denies = func(verb, inbox string) bool { return verb == denied && inbox == lobby } })
+				first, firstResult := w.launch(spec{})
+				second, secondResult := w.launch(spec{})
+				time.Sleep(2 * time.Minute)
+				w.wantText("CheckReady", first.CheckReady(), "cannot listen for other nodes", lobby, errDenied.Error())
+				w.wantText("the log", first.log.Records("cannot listen for other nodes on the broker", slog.LevelWarn), errDenied.Error())
+
+				w.locked(func() { w.denies = nil })
+				nodes := []*node{first, second}
+				w.wantWhole(time.Minute, nodes)
+				w.check(errors.Join(first.Bootstrap(), <-firstResult, <-secondResult))
+				w.wantRecovery(nodes)
+			})
+		})
+	}
+}
+
+// A broker that allows each process one connection ends the older one, with or without an error. A node can learn that only by trying.
+func TestOneConnection(t *testing.T) {
+	t.Parallel()
+	for _, isSilent := range []bool{false, true} {
+		t.Run(fmt.Sprint("silent=", isSilent), func(t *testing.T) {
+			runOn(t, func(w *world) {
+				w.locked(func() { w.isSilent = isSilent })
+				nodes := w.form(3, spec{change: func(c *grapevine.Config) { c.Seeds = append(c.Seeds, network+":pod-1") }})
+				time.Sleep(2 * time.Hour)
+				for _, n := range nodes {
+					w.wantText("the log", n.log.Records("cannot listen for other nodes on the broker", slog.LevelWarn), "allows only one", "client ID")
+					var connects int
+					w.locked(func() { connects = w.connects[[2]string{n.name, n.name}] })
+					if connects > 2 || n.log.Count("link down")+n.log.Count("no connection") > 0 {
+						w.t.Errorf("%s has connected %d times, or has lost a link or its broker", n.name, connects)
+					}
+				}
+				w.wantRecovery(nodes)
+
+				w.locked(func() { w.side["alone"] = 1 })
+				n, result := w.launch(spec{name: "alone", timeout: time.Minute})
+				w.wantText("the error", <-result, "no other node answers", "allows only one")
+				w.wantText("the log", n.log, "cannot listen for other nodes on the broker")
+			}, oneClient)
+		})
+	}
+}
+
+// An outage during the first attempt to listen must not pass for a broker that allows only one connection.
+func TestOutageDuringTrial(t *testing.T) {
+	t.Parallel()
+	run(t, func(w *world) {
+		first, firstResult := w.launch(spec{})
+		second, secondResult := w.launch(spec{})
+		for range 10 {
+			for len(w.listeners()) == 0 {
+				time.Sleep(time.Millisecond)
+			}
+			time.Sleep(time.Duration(w.seed) * 10 * time.Millisecond)
+			w.stopFor(50 * time.Millisecond)
+		}
+		nodes := []*node{first, second}
+		w.wantWhole(time.Minute, nodes)
+		if first.log.Count("allows only one")+second.log.Count("allows only one") > 0 {
+			w.t.Error("a node blames its adapter")
+		}
+		w.check(errors.Join(first.Bootstrap(), <-firstResult, <-secondResult))
+		w.wantRecovery(nodes)
+	})
+}
+
+// The calls of a node go unanswered if its connection has died without an error, and a new connection then works beside the dead one.
+func TestSilentRestartOfBroker(t *testing.T) {
+	t.Parallel()
+	run(t, func(w *world) {
+		w.locked(func() { w.isSilent = true })
+		nodes := w.form(4, spec{})
+		w.stopFor(0)
+		time.Sleep(time.Minute)
+		for _, n := range nodes {
+			if n.log.Count("cannot listen") > 0 {
+				w.t.Errorf("%s blames its adapter", n.name)
+			}
+		}
+		w.split(nodes)
+		w.wantRecovery(nodes)
+	})
+}
