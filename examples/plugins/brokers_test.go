@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -351,6 +352,24 @@ func TestPluginsHidePasswords(t *testing.T) {
 	}
 }
 
+// startTogether calls start concurrently for each name. The nodes run until the test ends.
+func startTogether(t *testing.T, names []string, start func(name string) (node, error)) []node {
+	t.Helper()
+	nodes, errs := make([]node, len(names)), make([]error, len(names))
+	var wg sync.WaitGroup
+	for i, name := range names {
+		wg.Go(func() {
+			if nodes[i], errs[i] = start(name); errs[i] == nil {
+				n := nodes[i] // the caller may replace the element
+				t.Cleanup(func() { n.Close() })
+			}
+		})
+	}
+	wg.Wait()
+	check(t, errors.Join(errs...))
+	return nodes
+}
+
 // startCluster starts three nodes as the program does, and waits until they agree. They reach the broker at addr. With
 // PostgreSQL, their stores connect to s directly.
 func startCluster(t *testing.T, s *server, addr string) (nodes []node) {
@@ -363,12 +382,8 @@ func startCluster(t *testing.T, s *server, addr string) (nodes []node) {
 		pool = openPool(t, s.addr)
 	}
 	logger := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
-	for _, name := range []string{"a", "b", "c"} {
-		n, err := startNode(ctx, name, s.kind.broker(t, addr, cluster), keys, pool, logger)
-		check(t, err)
-		t.Cleanup(func() { n.Close() })
-		nodes = append(nodes, n)
-	}
+	g := group{broker: s.kind.broker(t, addr, cluster), keys: keys, pool: pool, logger: logger}
+	nodes = startTogether(t, []string{"a", "b", "c"}, func(name string) (node, error) { return g.startNode(ctx, name) })
 	check(t, greet(ctx, nodes, "first", &gossip.WriteOptions{Stored: pool != nil}))
 	check(t, agree(ctx, nodes, "first"))
 	return nodes

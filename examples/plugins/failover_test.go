@@ -351,6 +351,7 @@ type trial struct {
 
 // start starts the nodes, and lets each store an entry.
 func (r *trial) start(hosts ...string) {
+	r.endSetup() // the nodes of a new cluster mostly wait
 	var err error
 	r.hosts = strings.Join(hosts, ",")
 	r.keys, err = transport.NewKeyring([]byte(rand.Text()))
@@ -364,21 +365,25 @@ func (r *trial) start(hosts ...string) {
 			r.Logf("the end of the log:\n%s", log[max(0, len(log)-4000):])
 		}
 	})
-	for _, name := range []string{"a", "b", "c"} {
-		var n node
-		eventually(r, func() (err error) {
-			n, r.stop, err = r.startNode(name)
-			return err
-		})
-		r.Cleanup(r.stop)
-		r.nodes = append(r.nodes, n)
-	}
+	r.nodes = startTogether(r.T, []string{"a", "b", "c"}, func(name string) (node, error) {
+		for start := time.Now(); ; time.Sleep(5 * time.Millisecond) {
+			n, stop, err := r.startNode(name)
+			if err == nil {
+				r.Cleanup(stop)
+				if name == "c" {
+					r.stop = stop
+				}
+			}
+			if err == nil || time.Since(start) > patience {
+				return n, err
+			}
+		}
+	})
 	check(r, greet(patient(r), r.nodes, "before", &gossip.WriteOptions{Stored: r.kind == kindPostgres}))
 	check(r, agree(patient(r), r.nodes, "before"))
 	if r.kind == kindPostgres {
 		check(r, set(patient(r), r.openWitness(), "before"))
 	}
-	r.endSetup()
 }
 
 // openWitness opens a store that belongs to no node. Unlike the entries of the nodes, its value cannot return from memory.
@@ -410,7 +415,8 @@ func (r *trial) startNode(name string) (_ node, stop func(), _ error) {
 		}
 		closePool = func() { go pool.Close() } // waits for connections that do not respond
 	}
-	n, err := startNode(r.Context(), name, b.broker, r.keys, pool, slog.New(slog.NewTextHandler(&r.log, nil)))
+	g := group{broker: b.broker, keys: r.keys, pool: pool, logger: slog.New(slog.NewTextHandler(&r.log, nil))}
+	n, err := g.startNode(r.Context(), name)
 	if err != nil {
 		closePool()
 		return node{}, nil, err
@@ -518,22 +524,4 @@ func (r *trial) wantRecovery() {
 	}
 	r.Logf("the nodes agree after %.1f s, and store after %.1f s", agreed.Seconds(), time.Since(start).Seconds())
 	wantValue(r.T, r.openWitness(), "before")
-}
-
-// A journal collects the logs of nodes. It is safe for concurrent use.
-type journal struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (j *journal) Write(line []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.Write(line)
-}
-
-func (j *journal) String() string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.text.String()
 }

@@ -7,6 +7,8 @@
 // The schemes mqtts and rediss use TLS. A URL may list several hosts, separated by commas. For PostgreSQL's Unix socket,
 // use postgres:///database?host=/var/run/postgresql.
 //
+// The nodes find each other with the seed "broker:*", so copies of the program that run concurrently form one cluster.
+//
 // With PostgreSQL, the nodes also persist their entries in the database. Every other file of this directory, apart from
 // the tests, is a plugin that can be copied alone.
 package main
@@ -20,12 +22,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/url"
 	"os"
 	"os/signal"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	mqtt "github.com/eclipse/paho.mqtt.golang"
@@ -41,7 +45,16 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 )
 
-const cluster = "demo"
+const (
+	cluster = "demo"
+
+	// demoKey lets every copy of the program join the cluster. It is public, so it protects nothing. A service gives its
+	// nodes a secret of at least 16 random bytes.
+	demoKey = "a key for the demonstration only"
+
+	// linger is how long the program keeps running after its nodes agree, so that a copy which has just joined sees them.
+	linger = time.Second
+)
 
 func main() {
 	verbose := flag.Bool("v", false, "print the logs of the nodes")
@@ -77,39 +90,51 @@ func run(ctx context.Context, out io.Writer, logger *slog.Logger, rawURL string)
 	if err != nil {
 		return err
 	}
-	var pool *pgxpool.Pool
-	if b.database != nil {
-		if pool, err = pgxpool.NewWithConfig(ctx, b.database); err != nil {
-			return err
-		}
-		defer pool.Close() // after the nodes have stopped
-	}
-	keys, err := transport.NewKeyring([]byte(rand.Text())) // a service would give all of its nodes the same secret
+	keys, err := transport.NewKeyring([]byte(demoKey))
 	if err != nil {
 		return err
 	}
+	g := group{prefix: rand.Text()[:6] + "-", broker: b.broker, keys: keys, logger: logger}
+	if b.database != nil {
+		if g.pool, err = pgxpool.NewWithConfig(ctx, b.database); err != nil {
+			return err
+		}
+		defer g.pool.Close() // after the nodes have stopped
+		var release func()
+		if g.prefix, release, err = lockPrefix(ctx, g.pool); err != nil {
+			return fmt.Errorf("start node a with %s: %w", b.description, err)
+		}
+		defer release()
+	}
 
-	var nodes []node
+	// Unless it finds a running cluster, a node looks for one for about five seconds, so the nodes start concurrently.
+	names := []string{"a", "b", "c"}
+	nodes, errs := make([]node, len(names)), make([]error, len(names))
+	var wg sync.WaitGroup
+	for i, name := range names {
+		wg.Go(func() { nodes[i], errs[i] = g.startNode(ctx, name) })
+	}
+	wg.Wait()
 	defer func() {
-		for _, n := range slices.Backward(nodes) {
-			err = errors.Join(err, n.Close()) // a service would call Shutdown, which first lets its calls finish
+		for _, n := range nodes {
+			if n.Node != nil {
+				err = errors.Join(err, n.Close()) // a service would call Shutdown, which first lets its calls finish
+			}
 		}
 	}()
-	for _, name := range []string{"a", "b", "c"} {
-		n, err := startNode(ctx, name, b.broker, keys, pool, logger)
+	for i, err := range errs {
 		if err != nil {
-			return fmt.Errorf("start node %s with %s: %w", name, b.description, err)
+			return fmt.Errorf("start node %s with %s: %w", names[i], b.description, err)
 		}
-		nodes = append(nodes, n)
 	}
 	fmt.Fprintf(out, "Started three nodes with %s.\n", b.description)
 
 	// The time tells this run's greetings from those that an earlier run has left in the database.
 	greeting := "hello at " + time.Now().Format("15:04:05.000")
-	if err := greet(ctx, nodes, greeting, &gossip.WriteOptions{Stored: pool != nil}); err != nil {
+	if err := greet(ctx, nodes, greeting, &gossip.WriteOptions{Stored: g.pool != nil}); err != nil {
 		return err
 	}
-	if pool != nil {
+	if g.pool != nil {
 		fmt.Fprintf(out, "Each node has written and stored %q.\n", greeting)
 	} else {
 		fmt.Fprintf(out, "Each node has written %q.\n", greeting)
@@ -118,50 +143,91 @@ func run(ctx context.Context, out io.Writer, logger *slog.Logger, rawURL string)
 		return err
 	}
 	show(out, nodes)
+	if members := watchMembers(ctx, nodes[0]); len(members) > len(nodes) {
+		fmt.Fprintf(out, "This process (%sa, %[1]sb, %[1]sc) has formed one cluster with others: %s.\n", g.prefix, strings.Join(members, ", "))
+	}
 	fmt.Fprintln(out, "The nodes agree.")
 	return nil
+}
+
+// A group has what the nodes of one process share.
+type group struct {
+	// prefix begins the names, inboxes and entry keys of the nodes, so that they differ from those of other processes.
+	prefix string
+
+	broker msgtransport.Broker
+	keys   *transport.Keyring // encrypt the traffic, so that the broker cannot read it
+	pool   *pgxpool.Pool      // nil if the nodes persist nothing
+	logger *slog.Logger
 }
 
 // A node is a running member of the cluster.
 type node struct {
 	*grapevine.Node
-	name string
+	prefix, name string
 }
 
-// startNode starts a node that encrypts its traffic with keys, so that the broker cannot read it. If pool is nil, the node
-// persists nothing.
-func startNode(ctx context.Context, name string, broker msgtransport.Broker, keys *transport.Keyring, pool *pgxpool.Pool,
-	logger *slog.Logger) (node, error) {
+// startNode starts a node, which joins any other node on the broker.
+func (g group) startNode(ctx context.Context, name string) (node, error) {
+	fullName := g.prefix + name
 	var store storage.Store
 	var persist []string
-	if pool != nil {
-		s, err := OpenPostgresStore(ctx, pool, cluster+"/"+name)
+	if g.pool != nil {
+		s, err := OpenPostgresStore(ctx, g.pool, cluster+"/"+fullName)
 		if err != nil {
 			return node{}, err
 		}
-		store, persist = s, []string{"greeting:"}
+		store, persist = s, []string{g.prefix + "greeting:"}
 	}
 
-	links, err := msgtransport.Listen(ctx, transport.MakeAddr("broker", name), broker, &streamtransport.Options{TLS: keys.TLS()})
+	links, err := msgtransport.Listen(ctx, transport.MakeAddr("broker", fullName), g.broker, &streamtransport.Options{TLS: g.keys.TLS()})
 	if err != nil {
 		return node{}, err
 	}
 	n, err := grapevine.Start(ctx, grapevine.Config{
 		Cluster:   cluster,
-		Name:      name,
-		Transport: links, // the node closes it, even if Start fails
-		Seeds:     []string{"broker:a"},
+		Name:      fullName,
+		Transport: links,                // the node closes it, even if Start fails
+		Seeds:     []string{"broker:*"}, // any other node that has this seed; a service would also set WaitReady
 		Store:     store,
 		Persist:   persist,
-		Logger:    logger,
+		Logger:    g.logger,
 	})
-	return node{Node: n, name: name}, err
+	return node{Node: n, prefix: g.prefix, name: name}, err
+}
+
+// lockPrefix returns the first of the prefixes "", "2-", "3-" and so on that no other process is using. With a random
+// prefix, every run would leave new stores in the database. The lock lasts until release is called or the process exits.
+func lockPrefix(ctx context.Context, pool *pgxpool.Pool) (prefix string, release func(), err error) {
+	// A store makes the first connection, because unlike the pool, it has a timeout and hides passwords in its errors.
+	if _, err := OpenPostgresStore(ctx, pool, cluster+"/a"); err != nil {
+		return "", nil, err
+	}
+	pooled, err := pool.Acquire(ctx)
+	if err != nil {
+		return "", nil, err
+	}
+	conn := pooled.Hijack() // the lock belongs to the session
+	release = func() { conn.Close(ctx) }
+	for i := 1; ; i++ {
+		if i > 1 {
+			prefix = fmt.Sprint(i, "-")
+		}
+		var isLocked bool
+		if err := conn.QueryRow(ctx, "SELECT pg_try_advisory_lock(hashtext($1))", "grapevine/"+cluster+"/"+prefix).Scan(&isLocked); err != nil {
+			release()
+			return "", nil, fmt.Errorf("lock the names of the nodes: %w", err)
+		}
+		if isLocked {
+			return prefix, release, nil
+		}
+	}
 }
 
 // greet lets each node write an entry.
 func greet(ctx context.Context, nodes []node, greeting string, opts *gossip.WriteOptions) error {
 	for _, n := range nodes {
-		if err := n.Put(ctx, "greeting:"+n.name, []byte(greeting), opts); err != nil {
+		if err := n.Put(ctx, n.prefix+"greeting:"+n.name, []byte(greeting), opts); err != nil {
 			return fmt.Errorf("write on node %s: %w", n.name, err)
 		}
 	}
@@ -173,7 +239,7 @@ func agree(ctx context.Context, nodes []node, greeting string) error {
 	isCurrent := func(info gossip.Info) bool { return string(info.Value) == greeting }
 	for _, reader := range nodes {
 		for _, writer := range nodes {
-			if _, err := reader.WaitFor(ctx, "greeting:"+writer.name, isCurrent); err != nil {
+			if _, err := reader.WaitFor(ctx, writer.prefix+"greeting:"+writer.name, isCurrent); err != nil {
 				return fmt.Errorf("wait on node %s for the greeting of node %s: %w", reader.name, writer.name, err)
 			}
 		}
@@ -181,15 +247,27 @@ func agree(ctx context.Context, nodes []node, greeting string) error {
 	return nil
 }
 
-// show prints the entries that each node holds.
+// show prints the entries of this process that each node holds, without the prefix.
 func show(out io.Writer, nodes []node) {
 	for _, n := range nodes {
 		fmt.Fprintf(out, "  node %s has", n.name)
-		for key, info := range n.Infos("greeting:") {
-			fmt.Fprintf(out, " %s=%q", key, info.Value)
+		for key, info := range n.Infos(n.prefix + "greeting:") {
+			fmt.Fprintf(out, " %s=%q", strings.TrimPrefix(key, n.prefix), info.Value)
 		}
 		fmt.Fprintln(out)
 	}
+}
+
+// watchMembers waits for the duration of linger, and returns the sorted names of the members that n knows of. These include
+// members that have left, because another copy of the program may finish first.
+func watchMembers(ctx context.Context, n node) []string {
+	ctx, cancel := context.WithTimeout(ctx, linger)
+	defer cancel()
+	seen := make(map[string]bool)
+	for event := range n.WatchMembers(ctx) { // begins with the known members
+		seen[event.Member.Name] = true
+	}
+	return slices.Sorted(maps.Keys(seen))
 }
 
 // A backend is the server that a URL names.

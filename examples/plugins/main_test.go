@@ -3,11 +3,14 @@
 package main
 
 import (
+	"io"
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 // runProgram runs main in a process of its own.
@@ -50,12 +53,85 @@ func TestProgram(t *testing.T) {
 		}
 
 		if k == kindPostgres {
-			var got string
-			const query = "SELECT coalesce(string_agg(DISTINCT store, ' ' ORDER BY store), '') FROM grapevine_values"
-			check(t, openPool(t, s.addr).QueryRow(patient(t), query).Scan(&got))
-			if want := "demo/a demo/b demo/c"; got != want {
-				t.Errorf("the database has the stores %q, want %q", got, want)
+			wantStores(t, s, "demo/a demo/b demo/c")
+		}
+	})
+}
+
+func wantStores(t *testing.T, s *server, want string) {
+	t.Helper()
+	var got string
+	const query = "SELECT coalesce(string_agg(DISTINCT store, ' ' ORDER BY store), '') FROM grapevine_values"
+	check(t, openPool(t, s.addr).QueryRow(patient(t), query).Scan(&got))
+	if got != want {
+		t.Errorf("the database has the stores %q, want %q", got, want)
+	}
+}
+
+// A program is a process that runs main in the background.
+type program struct {
+	cmd    *exec.Cmd
+	output io.Reader
+}
+
+func startProgram(t *testing.T, url string) program {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), os.Args[0], url)
+	cmd.Env = append(os.Environ(), "RUN_MAIN=1")
+	output, err := cmd.StdoutPipe()
+	check(t, err)
+	cmd.Stderr = cmd.Stdout
+	check(t, cmd.Start())
+	t.Cleanup(func() { cmd.Wait() })
+	return program{cmd: cmd, output: output}
+}
+
+// finish waits for the program to succeed. It returns the names of its own nodes and of all members, if it has met others.
+func (p program) finish(t *testing.T) (own, all []string) {
+	t.Helper()
+	output, err := io.ReadAll(p.output)
+	check(t, err)
+	if err := p.cmd.Wait(); err != nil || !strings.HasSuffix(string(output), "The nodes agree.\n") {
+		t.Fatalf("the program ends with %v, and prints:\n%s", err, output)
+	}
+	match := regexp.MustCompile(`This process \((.*)\) has formed one cluster with others: (.*)\.`).FindStringSubmatch(string(output))
+	if match == nil {
+		return nil, nil
+	}
+	return strings.Split(match[1], ", "), strings.Split(match[2], ", ")
+}
+
+// TestTwoPrograms does not run beside other tests, because the copies meet only if the second starts before the first exits.
+func TestTwoPrograms(t *testing.T) {
+	const headStart = 2 * time.Second // lets the first copy become the one that answers newcomers
+	eachKind(t, func(t *testing.T, k kind) {
+		t.Parallel()
+		s := startServer(t, k)
+		for _, delay := range []time.Duration{0, headStart} {
+			first := startProgram(t, s.url())
+			time.Sleep(delay)
+			second := startProgram(t, s.url())
+			own1, all1 := first.finish(t)
+			own2, all2 := second.finish(t)
+			want := slices.Compact(slices.Sorted(slices.Values(slices.Concat(own1, own2))))
+			if len(want) != 6 || !slices.Equal(all1, want) || !slices.Equal(all2, want) {
+				t.Errorf("with a delay of %v, the copies see the members %q and %q, want the same six", delay, all1, all2)
 			}
+		}
+
+		// The first copy crashes while the second is starting.
+		first := startProgram(t, s.url())
+		time.Sleep(headStart)
+		second := startProgram(t, s.url())
+		time.Sleep(time.Second)
+		check(t, first.cmd.Process.Kill())
+		second.finish(t)
+
+		if k == kindPostgres {
+			if _, all := startProgram(t, s.url()).finish(t); all != nil {
+				t.Errorf("a copy that runs alone sees the members %q of earlier runs", all)
+			}
+			wantStores(t, s, "demo/2-a demo/2-b demo/2-c demo/a demo/b demo/c")
 		}
 	})
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 )
 
-// This file runs a node on PostgreSQL in a process of its own, which a test controls through standard input and output.
+// This file runs a node in a process of its own, which a test controls through standard input and output.
 
 // keyPrefix is the prefix of the keys that the node persists.
 const keyPrefix = "kept:"
@@ -32,6 +32,8 @@ const (
 	opWrite    op = "write"
 	opRead     op = "read"
 	opShutdown op = "shutdown"
+	opPut      op = "put"   // writes without waiting for a store
+	opLeave    op = "leave" // is opPut, immediately followed by opShutdown
 )
 
 type request struct {
@@ -53,8 +55,7 @@ func (r response) err() error {
 	return errors.New(r.Error)
 }
 
-// serveNode is the main function of a process. It sends an empty response once the node has started, and then answers
-// requests until its input is closed.
+// serveNode is the main function of a process whose node has a store on PostgreSQL, and no peers.
 func serveNode(ctx context.Context, url, storeName string) error {
 	pool, err := pgxpool.New(ctx, url)
 	if err != nil {
@@ -71,9 +72,13 @@ func serveNode(ctx context.Context, url, storeName string) error {
 		return err
 	}
 	defer node.Close()
+	return serveRequests(ctx, node)
+}
 
+// serveRequests sends the entries with which the node has started, and then answers requests until its input is closed.
+func serveRequests(ctx context.Context, node *grapevine.Node) error {
 	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
-	var res response
+	res := respond(ctx, node, request{Op: opRead})
 	for {
 		if err := out.Encode(res); err != nil {
 			return err
@@ -98,6 +103,10 @@ func respond(ctx context.Context, node *grapevine.Node, req request) (res respon
 		}
 	case opShutdown:
 		err = node.Shutdown(ctx)
+	case opPut:
+		err = node.Put(ctx, req.Key, []byte(req.Value), nil)
+	case opLeave:
+		err = errors.Join(node.Put(ctx, req.Key, []byte(req.Value), nil), node.Shutdown(ctx))
 	}
 	if err != nil {
 		res.Error = err.Error()
@@ -132,7 +141,7 @@ func writeStored(ctx context.Context, node *grapevine.Node, req request) error {
 	return node.Put(ctx, req.Key, []byte(req.Value), opts)
 }
 
-// A process is the test's end of serveNode.
+// A process is the test's end of serveRequests.
 type process struct {
 	cmd       *exec.Cmd
 	requests  *json.Encoder
@@ -143,8 +152,14 @@ type process struct {
 // startProcess starts a process that runs until the test ends. The caller must call awaitStart before any request.
 func startProcess(t *testing.T, url, store string) *process {
 	t.Helper()
-	cmd := exec.Command(os.Args[0], url, store)
-	cmd.Env = append(os.Environ(), "RUN_NODE=1")
+	return launchProcess(t, "RUN_NODE", url, store)
+}
+
+// launchProcess starts a process with the environment variable by which TestMain selects its main function.
+func launchProcess(t *testing.T, variable, url, name string) *process {
+	t.Helper()
+	cmd := exec.Command(os.Args[0], url, name)
+	cmd.Env = append(os.Environ(), variable+"=1")
 	var log bytes.Buffer
 	cmd.Stderr = &log
 	stdin, err := cmd.StdinPipe()
@@ -175,7 +190,7 @@ func startProcess(t *testing.T, url, store string) *process {
 }
 
 func (p *process) String() string {
-	return fmt.Sprintf("process %d on the store %q", p.cmd.Process.Pid, p.cmd.Args[2])
+	return fmt.Sprintf("process %d (%s)", p.cmd.Process.Pid, p.cmd.Args[2])
 }
 
 // isStarting reports whether awaitStart would block. It returns false after patience, in case the start has failed.

@@ -35,7 +35,8 @@ func TestRelease12FormsOneCluster(t *testing.T) {
 		check(t, err)
 		var nodes []node
 		for i, broker := range []msgtransport.Broker{old, k.broker(t, s.addr, cluster), old} {
-			n, err := startNode(patient(t), "abc"[i:i+1], broker, keys, nil, slog.New(slog.DiscardHandler))
+			g := group{broker: broker, keys: keys, logger: slog.New(slog.DiscardHandler)}
+			n, err := g.startNode(patient(t), "abc"[i:i+1])
 			check(t, err)
 			defer n.Close()
 			nodes = append(nodes, n)

@@ -16,6 +16,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -39,6 +40,10 @@ func TestMain(m *testing.M) {
 	}
 	if os.Getenv("RUN_NODE") != "" { // see startProcess
 		fmt.Fprintln(os.Stderr, serveNode(context.Background(), os.Args[1], os.Args[2]))
+		os.Exit(1)
+	}
+	if os.Getenv("RUN_MEMBER") != "" { // see startMember
+		fmt.Fprintln(os.Stderr, serveMember(context.Background(), os.Args[1], os.Args[2]))
 		os.Exit(1)
 	}
 	logging.Disable()
@@ -401,3 +406,21 @@ func (p *proxy) forward(ctx context.Context, near net.Conn, addr string, f tap) 
 type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(data []byte) (int, error) { return f(data) }
+
+// A journal collects the logs of nodes. It is safe for concurrent use.
+type journal struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (j *journal) Write(line []byte) (int, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.text.Write(line)
+}
+
+func (j *journal) String() string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.text.String()
+}
