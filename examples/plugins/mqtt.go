@@ -21,7 +21,13 @@ import (
 const mqttHostTimeout = 5 * time.Second
 
 // MQTT returns an MQTT broker for [msgtransport.Listen]. Each node subscribes to the topic grapevine/CLUSTER/INBOX, so the
-// name of the cluster must not contain the wildcards '+' and '#'. If opts has a client ID, each node needs its own.
+// name of the cluster must not contain the wildcards '+' and '#'.
+//
+// Leave the client ID of opts empty, so that the server assigns one to each connection. With the seed "*", a node may open
+// a second connection, for the inbox "_any_", and the server closes the older of two connections that have the same ID. A
+// node with a fixed ID then reconnects, logs "cannot listen for other nodes on the broker", and joins only through a named
+// seed or a node that does listen. If the server requires IDs, wrap Connect so that it calls MQTT with an ID made of the
+// node's name and the inbox. Two nodes must never share an ID.
 //
 // A node uses the first server of opts that accepts its subscription. Nodes can end up on different servers, so the
 // servers must pass messages to each other, as in a clustered broker.
