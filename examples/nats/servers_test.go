@@ -28,6 +28,10 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	if os.Getenv("RUN_MEMBER") != "" { // see startProcess
+		fmt.Fprintln(os.Stderr, serveMember(context.Background(), os.Args[1], os.Args[2]))
+		os.Exit(1)
+	}
 	logging.Disable()
 	m.Run()
 }
