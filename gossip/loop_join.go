@@ -36,6 +36,8 @@ type joining struct {
 	isSynced bool // the node has been sent the cluster's entries, whether or not it had room for them
 	isReady  bool // Gossip.ready is closed
 
+	hasToldRefusal bool // WaitJoined has returned while isRefusedOnBroker was true, and Bootstrap has not been called since
+
 	// lacksOrigins is true if the cluster had more origins than Limits.Origins when the node joined, and no WaitJoined
 	// call has found since that they fit.
 	lacksOrigins bool
@@ -81,10 +83,10 @@ func (j *joining) check() {
 	case j.isSynced && j.state.hasLink():
 		r.peers = 1
 		r.err = j.checkOwnOrigins()
-	case !j.core.Alone() || !j.core.Restored() || j.seeksAnother():
+	case !j.core.Alone() || !j.core.Restored() || j.isRefusedOnBroker() && j.discovery.mayFindAnother():
 		return
 	default:
-		r.err = j.refusedByOthers()
+		r.err, j.hasToldRefusal = j.refusedByOthers(), j.isRefusedOnBroker()
 	}
 	j.calls.replyAll(j.waiting, r)
 	j.waiting = nil
@@ -118,9 +120,9 @@ func (j *joining) linksChanged() {
 	}
 }
 
-// seeksAnother reports whether the node has been refused, but the seed "*" may yet lead to a node that admits it.
-func (j *joining) seeksAnother() bool {
-	return j.discovery.mayFindAnother() && slices.ContainsFunc(j.isolation.failures(), func(a Attempt) bool { return failsStart(a.Err) })
+// isRefusedOnBroker reports whether the node has the seed "*" and no link, and has been refused.
+func (j *joining) isRefusedOnBroker() bool {
+	return j.state.searches && slices.ContainsFunc(j.isolation.failures(), func(a Attempt) bool { return failsStart(a.Err) })
 }
 
 // refusedByOthers returns an error if this node has no link because of an authorization, cluster ID or protocol

@@ -26,7 +26,7 @@ const (
 	refusalLifetime = 30 * time.Second
 
 	// refusalPatience is how long after its first result the seed may take to lead to another node, before a refusal fails the start. Even
-	// a node that is alone announces itself within that time. It is divided by the number of nodes that have refused this one.
+	// a node that is alone announces itself within that time. Half of it suffices if several nodes have refused this one.
 	refusalPatience = 30 * time.Second
 
 	// strangerInterval is the least time between two dials by heard, which anyone on the broker can cause.
@@ -34,21 +34,6 @@ const (
 )
 
 func isAnyNode(a transport.Addr) bool { return a.String() == plugin.AnyNode }
-
-// discoveryStatus is the part of a snapshot that describes the seed "*".
-type discoveryStatus struct {
-	searches bool  // whether the transport has resolved the seed
-	isAlone  bool  // see discovery.setAlone
-	refusal  error // the latest refusal, or nil
-}
-
-// whyNoneReady explains why a node waits whose peers wait too. Nodes that share a wrong key find each other, and must not be bootstrapped.
-func (s *discoveryStatus) whyNoneReady() error {
-	if s.refusal != nil {
-		return fmt.Errorf("no ready node has answered through the broker, and %w; bootstrap only if that node is the misconfigured one", s.refusal)
-	}
-	return fmt.Errorf("no ready node has answered through the broker, only others that are waiting too; %s", seeds.FirstNodeAdvice)
-}
 
 // discovery is the node's side of the seed "*". It does nothing until the transport has resolved that seed, because another transport
 // may give the address a meaning of its own. It is owned by the loop.
@@ -80,6 +65,7 @@ func (d *discovery) withSearch(ctx context.Context, dial core.Dial, found func(n
 	isHidden := d.cfg.DialOnly || d.self() == 0
 	return plugin.WithSearch(ctx, plugin.Search{
 		IsHidden:  isHidden,
+		Timeout:   d.cfg.Timers.Dial,
 		Avoid:     d.avoided(),
 		IsRoutine: dial.IsProbe && d.state.hasLink() && !isHidden,
 		Found:     found,
@@ -132,7 +118,7 @@ func (d *discovery) refusedBy(node transport.Addr, err error) {
 	if !d.state.searches || isAnyNode(node) {
 		return
 	}
-	d.state.refusal = fmt.Errorf("link to %v refused: %w", node, err)
+	d.state.refusal, d.state.refusedAt = fmt.Errorf("link to %v refused: %w", node, err), d.now().Mono
 	d.noteResult(node)
 	if slices.Contains(d.avoided(), node.String()) || len(d.refusers) == maxRefusers {
 		return
@@ -149,7 +135,11 @@ func (d *discovery) refusedBy(node transport.Addr, err error) {
 
 // mayFindAnother reports whether it is too early to conclude from refusals that this node is the misconfigured one.
 func (d *discovery) mayFindAnother() bool {
-	return d.state.searches && d.clock.LastStep()-d.beganAt < int64(refusalPatience)/int64(max(len(d.refusers), 1))
+	patience := refusalPatience
+	if len(d.refusers) > 1 {
+		patience /= 2
+	}
+	return d.clock.LastStep()-d.beganAt < int64(patience)
 }
 
 // heard links to a node that the transport has heard of, unless it is a member, so that two partitions merge.

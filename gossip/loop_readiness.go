@@ -19,7 +19,7 @@ func (j *joining) checkReady() {
 		isStarted:       s.incarnation != 0,
 		hasLink:         s.hasLink(),
 		isCaughtUp:      s.caughtUp,
-		isConfirmed:     j.core.Ready() && !j.seeksAnother(),
+		isConfirmed:     j.core.Ready() && !j.awaitsAdmission(),
 		isInterrupted:   j.core.IsInterrupted(),
 		lacksSeeds:      len(missing) > 0,
 		hasPartialSeeds: isPartial,
@@ -46,6 +46,19 @@ func (j *joining) checkReady() {
 		s.awaited = awaited
 		s.publish()
 	}
+}
+
+// awaitsAdmission reports whether a refusal on the broker keeps a bootstrapped node from being ready. Another node may yet admit it,
+// or else its start fails, and it must not pass a readiness probe in between. An operator can still bootstrap it afterward.
+func (j *joining) awaitsAdmission() bool {
+	return j.isRefusedOnBroker() && (j.discovery.mayFindAnother() || len(j.waiting) > 0 || j.hasToldRefusal)
+}
+
+// bootstrapped takes note of a call of Bootstrap while the node is not ready.
+func (j *joining) bootstrapped() {
+	j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is bootstrapped, and does not wait for seeds that are down"})
+	j.hasToldRefusal, j.state.isBootstrapped = false, true
+	j.state.publish()
 }
 
 // readiness holds the facts that decide whether a node is ready.

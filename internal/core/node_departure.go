@@ -25,7 +25,8 @@ type departure struct {
 	// isStopping is set by the first OpLeave or OpDrain. Every ping reports it, so that no peer relies on this node.
 	isStopping bool
 
-	endedInSilence bool // the link that closed last has timed out
+	lostAt     int64 // monotonic time at which the node last lost a link to a peer that was not stopping, or 0
+	endedInCut bool  // the link that closed last has timed out just after that time, as when a partition begins
 
 	hasHandedOver bool // the handover has ended
 	isUnconfirmed bool // it has ended without a successor; see Reply.Unconfirmed
@@ -123,8 +124,11 @@ func (e *env) stays(l *link) bool {
 
 // linkClosed stops waiting for l.
 func (d *departure) linkClosed(l *link, why DownReason) {
-	d.endedInSilence = why == Silent
 	hasStopped := !d.stays(l)
+	if !hasStopped && (why == Lost || why == Silent) {
+		d.lostAt = d.now.Mono
+	}
+	d.endedInCut = why == Silent && d.lostAt != 0 && d.now.Mono-d.lostAt <= (silentPings+1)*d.cfg.Timers.Ping
 	d.overlay.SetLastPeerStopped(hasStopped)
 	if d.leaving != nil && hasStopped {
 		d.leaving.outcomes[l.Node] = memberStops

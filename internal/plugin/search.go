@@ -1,6 +1,9 @@
 package plugin
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // This file has what a node and msgtransport tell each other about the seed "*". It travels in the context of Transport.Dial, so it
 // passes through wrappers. Other transports ignore it, and msgtransport also works without it.
@@ -12,6 +15,9 @@ const AnyNode = "*"
 type Search struct {
 	// IsHidden is true if other nodes cannot join through this one, so that they must not find it.
 	IsHidden bool
+
+	// Timeout is the time after which the node gives up the dial, or 0 if that is unknown. The context has no deadline.
+	Timeout time.Duration
 
 	// Avoid lists the names of the nodes that have recently refused this one.
 	Avoid []string

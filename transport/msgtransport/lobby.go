@@ -94,8 +94,9 @@ func (l *lobby) hear(m *message, now instant) {
 		if !l.node.IsHidden {
 			l.answer(sender, true)
 		}
-		// The caller may have been refused by this node, or be looking for another partition.
-		if other, ok := l.pick(now, func(name string) bool { return name != sender.name }); ok {
+		// The caller may have been refused by this node. In a flood, the recent nodes are probably made up.
+		other, ok := l.pick(now, func(name string) bool { return name != sender.name })
+		if ok && l.replyAt-now < replyBurst*replyInterval/2 {
 			l.check(other, sender)
 		}
 	}
@@ -136,7 +137,8 @@ func (l *lobby) listenerAnswered(other sighting) {
 	if len(l.searches) == 0 && (l.listener != nil || l.node.IsRoutine) {
 		l.node.Heard(other.name)
 	}
-	if li := l.listener; li != nil && (!li.hasDialed || li.hasEcho && (other.id.run < l.id.run || l.node.IsHidden)) {
+	li, isOutranked := l.listener, other.id.run < l.id.run || l.node.IsHidden
+	if li != nil && (!li.hasDialed || isOutranked && li.hasEcho && !li.trial.isDeciding()) {
 		l.stopListening()
 	}
 }

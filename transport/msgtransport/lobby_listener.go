@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
-	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
 // This file has the second connection to the broker, through which a node listens in the lobby.
@@ -15,18 +14,7 @@ const (
 	// The pause before a node listens again grows from firstListenPause to longestListenPause while its attempts fail.
 	firstListenPause   = 250 * time.Millisecond
 	longestListenPause = 16 * time.Second
-
-	// A trial sends up to trialPings pings through the usual connection, and then up to trialBeacons through the listener.
-	trialPings   = 10
-	trialBeacons = 4
-
-	// exclusiveFor is how long a node does not listen after its listener has displaced the usual connection. Afterward, it tries again
-	// only while it has no link. The conclusion must not be final, because a fault of the network can look the same.
-	exclusiveFor = time.Hour
 )
-
-var errDisplaced = errors.New("a second connection displaces the first one, so the adapter or the broker allows only one; " +
-	"with MQTT, leave the client ID empty, or make it depend on the inbox")
 
 // listenAttempts is what a lobby has learned from its listeners.
 type listenAttempts struct {
@@ -41,13 +29,12 @@ type listenAttempts struct {
 }
 
 // A listener is a connection that subscribes to the lobby. It ends with the usual connection, so that it follows a failover, and
-// never takes the place of that connection at a broker that limits them.
+// does not keep the node from reconnecting to a broker that limits the connections.
 type listener struct {
 	ctx      context.Context
 	hangUp   context.CancelFunc
-	tried    chan struct{} // closed when the attempt to connect and any trial have ended
 	released chan struct{} // closed when Connect has failed, or Conn.Close has returned
-	trial    chan struct{} // receives a value when a beacon of the trial has returned
+	trial    *trial        // nil if an earlier listener has worked beside the usual connection
 
 	// The endpoint's mutex guards the following fields.
 	hasDialed   bool // whether Connect has been called
@@ -62,10 +49,13 @@ func (l *lobby) listen(now instant) {
 	if l.listener != nil || now < a.retryAt || a.err == errDisplaced && len(l.e.conns) > 0 {
 		return
 	}
-	li := &listener{tried: make(chan struct{}), released: make(chan struct{}), trial: make(chan struct{}, 1)}
+	li := &listener{released: make(chan struct{})}
+	if !a.isCompatible {
+		li.trial = newTrial()
+	}
 	li.ctx, li.hangUp = context.WithCancel(l.e.ctx)
 	l.listener = li
-	go l.serve(li, l.e.session, a.isCompatible)
+	go l.serve(li, l.e.session)
 }
 
 func (l *lobby) stopListening() {
@@ -104,34 +94,26 @@ func (l *lobby) listenerFailed(err error, now instant) {
 // The callers of the following methods do not hold the endpoint's mutex.
 
 // serve connects li, and closes the connection when li ends. The usual connection is s.
-func (l *lobby) serve(li *listener, s *session, isCompatible bool) {
+func (l *lobby) serve(li *listener, s *session) {
 	defer close(li.released)
-	e := l.e
 	if !l.mayConnect(li, s) {
-		close(li.tried)
 		return
 	}
 	timeout := time.AfterFunc(maxConnectTimeout, func() {
 		l.connected(li, fmt.Errorf("connect to the broker: %w within %v", errNoResponse, maxConnectTimeout))
 	})
-	conn, err := e.connectTo(li.ctx, lobbyInbox, func(message []byte) { l.deliver(li, message) })
+	conn, err := l.e.connectTo(li.ctx, lobbyInbox, func(message []byte) { l.deliver(li, message) })
 	timeout.Stop()
 	l.connected(li, err)
+	if err != nil {
+		return
+	}
 
-	if err == nil && !isCompatible && l.displaces(li, conn, s) {
-		e.mu.Lock()
-		s.isDisplaced = true
-		s.fail(errDisplaced)
-		l.stopListening()
-		l.attempts.err, l.attempts.retryAt = errDisplaced, e.now()+exclusiveFor
-		e.notify(notice(unheardText, errDisplaced))
-		e.mu.Unlock()
+	if li.trial != nil {
+		l.try(li, conn, s)
 	}
-	close(li.tried)
-	if err == nil {
-		<-li.ctx.Done()
-		_ = call("Conn.Close", conn.Close) // a mistake recurs when the usual connection is closed
-	}
+	<-li.ctx.Done()
+	_ = call("Conn.Close", conn.Close) // a mistake recurs when the usual connection is closed
 }
 
 // mayConnect waits until a ping shows that s works. The calls may have gone unanswered only because it does not, and a trial would
@@ -174,91 +156,37 @@ func (l *lobby) deliver(li *listener, data []byte) {
 	switch {
 	case li != l.listener:
 	case m.from.run == l.id.run && m.stamp != 0:
-		select {
-		case li.trial <- struct{}{}:
-		default:
-		}
+		li.trial.returned(m.stamp)
 	default:
 		l.hear(&m, l.e.now())
 	}
 }
 
-// displaces is the trial of a node's first listener, whose connection is conn. It reports whether s has stopped working although
-// conn works. An outage of the broker breaks both.
-func (l *lobby) displaces(li *listener, conn Conn, s *session) bool {
-	e := l.e
-	e.mu.Lock()
-	pause := l.patience()
-	since := e.now() + pause // the broker may take a moment to end the older connection
-	e.mu.Unlock()
-	if s.worksAfter(li.ctx, pause) {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		l.attempts.isCompatible = true
-		return false
-	}
-
-	beacon := message{kind: kindPing, isHidden: true, from: l.id, stamp: 1, name: e.name}
-	for i := 0; i < trialBeacons && li.ctx.Err() == nil; i++ {
-		// Closing the connection releases a call that blocks.
-		publish := func() error { return conn.Publish(lobbyInbox, beacon.encode()) }
-		if callout.Await(li.ctx, "Conn.Publish", publish, nil) != nil {
-			return false
-		}
-		select {
-		case <-li.trial:
-			e.mu.Lock()
-			defer e.mu.Unlock()
-			l.attempts.isCompatible = s.aliveAt >= since && s.ctx.Err() == nil // the pings were only slow
-			return !l.attempts.isCompatible
-		case <-time.After(pause):
-		case <-li.ctx.Done():
-		}
-	}
-	return false
-}
-
-// worksAfter waits for delay, and then pings until a message shows that the connection works. It gives up sooner than confirm, so that
-// links outlast a connection that has been displaced.
-func (s *session) worksAfter(ctx context.Context, delay time.Duration) bool {
-	if s.sleep(ctx, delay, nil) != nil {
-		return false
-	}
-	e := s.e
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	start, pause := e.now(), e.firstTimeout()
-	for range trialPings {
-		s.ping()
-		returned := s.nextPong
-		e.mu.Unlock()
-		err := s.sleep(ctx, pause, returned)
-		e.mu.Lock()
-		if err != nil || s.aliveAt >= start {
-			return err == nil
-		}
-	}
-	return false
-}
-
-// leaveLobby ends the listener after the usual connection s has failed, or the endpoint has been closed. It first lets a trial
-// finish, which a new connection would spoil, and reports whether the listener has displaced s.
-func (e *endpoint) leaveLobby(s *session) (isDisplaced bool) {
+// leaveLobby ends the listener after the usual connection s has failed with err, or the endpoint has been closed. It first waits
+// for a trial, which a new connection would spoil. It reports whether the trial goes on, and has taken over the report of err.
+func (e *endpoint) leaveLobby(s *session, err error) (isSuspect bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.ctx.Err() == nil {
 		s.isUp = false // no further listener may begin
 	}
-	if l := e.lobby; l != nil && l.listener != nil {
-		li := l.listener
-		if !l.attempts.isCompatible {
-			e.await(li.tried, e.answerTimeout(), e.ctx.Done())
-		}
-		l.attempts.wasInterrupted = li.hasEcho && li == l.listener
-		l.stopListening()
-		e.await(li.released, closeTimeout, nil)
+	l := e.lobby
+	if l == nil || l.listener == nil {
+		return false
 	}
-	return s.isDisplaced
+
+	li := l.listener
+	if t := li.trial; t.isRunning() && t.failure == nil {
+		e.await(t.mayReconnect, e.answerTimeout(), li.ctx.Done())
+		if t.isSuspect && e.ctx.Err() == nil {
+			t.failure = err
+			return true
+		}
+	}
+	l.attempts.wasInterrupted = li.hasEcho && li == l.listener
+	l.stopListening()
+	e.await(li.released, closeTimeout, nil)
+	return false
 }
 
 // await releases e.mu, which the caller holds, until done or abort is closed, or d has passed.

@@ -93,7 +93,7 @@ func (l *lobby) patience() time.Duration {
 
 // call takes the next step of the survey.
 func (l *lobby) call(now instant) {
-	if li := l.listener; li != nil && li.unheard >= maxUnheard && l.attempts.isCompatible { // else the trial decides
+	if li := l.listener; li != nil && li.unheard >= maxUnheard && !li.trial.isRunning() {
 		l.dropDeafListener(now)
 	}
 	isTesting := l.listener != nil && l.listener.unheard > 0
@@ -140,6 +140,9 @@ func (l *lobby) linkClosed(age time.Duration, now instant) {
 // resume continues after a reconnection. A node that was listening does so again immediately, because all others may be about to call.
 func (l *lobby) resume(now instant) {
 	l.unanswered = 0
+	if l.listener != nil {
+		l.listener.trial.resume(l.e.session)
+	}
 	if l.attempts.wasInterrupted {
 		l.attempts.wasInterrupted = false
 		l.listen(now)

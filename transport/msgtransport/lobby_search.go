@@ -33,7 +33,10 @@ func (e *endpoint) dialAny(ctx context.Context) (net.Conn, error) {
 	}
 	l, node := e.lobby, plugin.SearchOf(ctx)
 	l.node, l.avoidUntil = node, start+avoidFor
-	endAt := start + e.answerTimeout()*7/8 // leaves time for a handshake within the node's timeout
+	endAt := start + e.answerTimeout()*7/8
+	if node.Timeout > 0 {
+		endAt = min(endAt, start+node.Timeout*7/10) // leaves time for a handshake
+	}
 
 	for {
 		name, err := l.search(ctx, node.IsRoutine, endAt)

@@ -131,7 +131,7 @@ func TestLobbyLimitsResponses(t *testing.T) {
 			time.Sleep(time.Second / 2000)
 		}
 		responses := len(slices.DeleteFunc(take(), func(s sent) bool { return s.inbox == lobby }))
-		if limit := 2 * (200 + 20*seconds); responses < limit/2 || responses > limit {
+		if limit := 200 + 100 + 20*seconds + 1; responses < limit*9/10 || responses > limit {
 			t.Errorf("the listener has sent %d responses, want almost %d", responses, limit)
 		}
 	})
@@ -177,14 +177,14 @@ func TestLobbyConnectionFails(t *testing.T) {
 			}}
 			tr := listen(t, "a", broker, nil)
 			var err error
-			for time.Now().Before(faultEnd) {
+			for time.Until(faultEnd) > 5*time.Second {
 				_, err = tr.Dial(t.Context(), addr("*"))
 			}
 			wantText(t, "the error", err, "cannot listen", lobby, want)
 			if got := b.take().connects; got > 2 {
 				t.Errorf("the transport has connected %d times, want once for each inbox", got)
 			}
-			time.Sleep(30 * time.Second)
+			time.Sleep(time.Minute)
 			dialAny(t, tr)
 		})
 	}

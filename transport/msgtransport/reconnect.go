@@ -99,7 +99,7 @@ func (e *endpoint) maintain(s *session, took time.Duration) {
 	for s != nil {
 		upAt := e.now()
 		err := s.watch(e.ctx)
-		if e.leaveLobby(s) {
+		if e.leaveLobby(s, err) {
 			err = errDisplaced
 		}
 		if e.now()-upAt >= stableAfter {
@@ -138,8 +138,8 @@ func (r *reconnector) replace(s *session, err error) *session {
 		}
 		// Behind a dead first host, only the slow attempt learns why the others refuse, so timeouts must not hide that.
 		switch {
-		case err == errDisplaced: // the lobby has reported that, and the broker works
-		case errors.Is(err, errNoResponse):
+		case err == errDisplaced: // the lobby's trial reports the cause once it is certain
+		case errors.Is(err, errNoResponse) && reason != errDisplaced:
 			e.reportOutage(fmt.Errorf("%w; before that: %w", err, reason))
 		default:
 			reason = err

@@ -48,8 +48,6 @@ type session struct {
 	nextPong  chan struct{} // closed and replaced when a ping returns
 	hasStrays bool          // whether a message could not be decoded
 
-	isDisplaced bool // whether the broker has ended the connection in favor of the lobby's
-
 	// These fields count the messages that arrive before the first ping of Listen returns.
 	stale        int
 	firstStaleAt instant

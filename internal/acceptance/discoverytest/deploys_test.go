@@ -47,7 +47,8 @@ func TestRollingUpdate(t *testing.T) {
 		"no fault": func(*world, []*node) {},
 		"paused":   func(w *world, running []*node) { w.pauseFor(2*time.Minute, running) },
 		"broker restarts": func(w *world, _ []*node) {
-			delay, outage := time.Duration(w.seed%7)*20*time.Millisecond, time.Duration(w.seed%3)*10*time.Second
+			// The outage begins while the new nodes are starting.
+			delay, outage := time.Duration(w.seed%7)*15*time.Millisecond, time.Duration(w.seed%3)*10*time.Second
 			time.AfterFunc(delay, func() { w.stopFor(outage) })
 		},
 	}
@@ -115,7 +116,7 @@ func TestStartTogether(t *testing.T) {
 
 		time.Sleep(time.Minute)
 		for _, n := range nodes {
-			w.wantText("CheckReady", n.CheckReady(), "only others that are waiting too", "bootstrap one node")
+			w.wantText("CheckReady", n.CheckReady(), "only others that are waiting too", "bootstrap one of its nodes")
 		}
 		w.check(nodes[w.seed%size].Bootstrap())
 		for range size {
@@ -134,7 +135,7 @@ func TestSilenceIsNoProof(t *testing.T) {
 		if err := n.CheckReady(); !errors.Is(err, gossip.ErrNotReady) || n.Status().Partitioned {
 			w.t.Errorf("CheckReady = %v and Partitioned = %t, want ErrNotReady and false", err, n.Status().Partitioned)
 		}
-		advice := []string{"waiting for another node to appear on the broker", "if the cluster is new", "bootstrap one node"}
+		advice := []string{"waiting for another node to appear on the broker", "if the cluster is new", "bootstrap one of its nodes"}
 		w.wantText("CheckReady", n.CheckReady(), advice...)
 		w.wantText("the log", n.log.Records("node is not ready yet", slog.LevelWarn), advice...)
 		w.check(n.Bootstrap())
@@ -147,7 +148,12 @@ func TestSilenceIsNoProof(t *testing.T) {
 func TestStartAloneWithoutWaiting(t *testing.T) {
 	t.Parallel()
 	run(t, func(w *world) {
-		n := w.start(1, spec{change: func(c *grapevine.Config) { c.WaitReady = false }})[0]
+		n := w.start(1, spec{change: func(c *grapevine.Config) {
+			c.WaitReady = false
+			if w.seed%2 == 1 { // shorter than a search
+				c.Configure = func(c *gossip.Config) { c.Seed, c.Timers.Dial = w.seed, 3*time.Second }
+			}
+		}})[0]
 		w.wantText("the log", n.log, "node started alone")
 		n.log.Reset()
 		time.Sleep(10 * time.Minute)

@@ -5,10 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -64,6 +64,45 @@ func TestStrangerKeepsNobodyOut(t *testing.T) {
 	}
 }
 
+// A misconfigured pod fails, and its controller creates another one with a new name.
+func TestStrangerWithChangingNames(t *testing.T) {
+	t.Parallel()
+	run(t, func(w *world) {
+		listener, nodes := w.split(w.form(3, spec{}))
+		w.crash(listener)
+		var strangers sync.WaitGroup
+		defer strangers.Wait()
+		s := mistakes[w.seed%3].spec
+		s.timeout = 1900 * time.Millisecond
+		strangers.Go(func() {
+			for range 20 {
+				next := time.After(2 * time.Second)
+				_, _ = w.try(s) // fails, at the latest with its timeout
+				<-next
+			}
+		})
+		time.Sleep(time.Duration(w.seed) * 100 * time.Millisecond)
+		w.wantRecovery(append(nodes, w.start(1, spec{})...))
+	})
+}
+
+// A refusal of a group of waiting nodes hides the advice to bootstrap only for a while after the stranger has gone.
+func TestRefusalIsForgotten(t *testing.T) {
+	t.Parallel()
+	runOn(t, func(w *world) {
+		stranger := w.intrude(mistakes[0].spec)
+		first, firstResult := w.launch(spec{timeout: time.Hour})
+		second, secondResult := w.launch(spec{timeout: time.Hour})
+		time.Sleep(time.Minute)
+		w.wantText("CheckReady", first.CheckReady(), "link to stranger refused")
+		stranger.Close()
+		time.Sleep(30 * time.Minute)
+		w.wantText("CheckReady", first.CheckReady(), "waiting too ("+second.name+")", "bootstrap one of its nodes")
+		w.check(errors.Join(first.Bootstrap(), <-firstResult, <-secondResult))
+		w.wantRecovery([]*node{first, second})
+	}, fanOut)
+}
+
 func TestStrangerKeepsNoHalvesApart(t *testing.T) {
 	t.Parallel()
 	run(t, func(w *world) {
@@ -84,11 +123,10 @@ func TestRefusalFailsStart(t *testing.T) {
 				s := m.spec
 				s.bootstraps, s.timeout = true, time.Minute
 				n, result := w.launch(s)
-				time.Sleep(9 * time.Second)
-				if n.CheckReady() == nil {
-					w.t.Error("the node is ready although it has been refused")
-				}
 				err := <-result
+				if n.log.Count("node is ready") > 0 {
+					w.t.Error("the node has been ready although it was refused")
+				}
 				if !errors.Is(err, m.err) || !strings.Contains(err.Error(), "link to pod-") || strings.Contains(err.Error(), "*") {
 					w.t.Errorf("Start = %v, want %q with the name of a node", err, m.err)
 				}
@@ -179,8 +217,8 @@ func TestFloodInLobby(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		perNode := w.rate(20*time.Second) / float64(len(nodes))
 		w.recorded("messages per node", perNode)
-		if perNode > 50 {
-			w.t.Errorf("each node causes %.0f messages a second, want at most 50", perNode)
+		if perNode > 30 {
+			w.t.Errorf("each node causes %.0f messages a second, want at most 30", perNode)
 		}
 		for _, n := range members {
 			if n.log.Count("no connection")+n.log.Count("ping timeout") > 0 {
@@ -188,97 +226,6 @@ func TestFloodInLobby(t *testing.T) {
 			}
 		}
 		cancel()
-		w.split(nodes)
-		w.wantRecovery(nodes)
-	})
-}
-
-func TestDeniedLobbyIsNamed(t *testing.T) {
-	t.Parallel()
-	for _, denied := range []string{"publish", "subscribe"} {
-		t.Run(denied, func(t *testing.T) {
-			run(t, func(w *world) {
-				w.locked(func() { w.denies = func(verb, inbox string) bool { return verb == denied && inbox == lobby } })
-				first, firstResult := w.launch(spec{})
-				second, secondResult := w.launch(spec{})
-				time.Sleep(2 * time.Minute)
-				w.wantText("CheckReady", first.CheckReady(), "cannot listen for other nodes", lobby, errDenied.Error())
-				w.wantText("the log", first.log.Records("cannot listen for other nodes on the broker", slog.LevelWarn), errDenied.Error())
-
-				w.locked(func() { w.denies = nil })
-				nodes := []*node{first, second}
-				w.wantWhole(time.Minute, nodes)
-				w.check(errors.Join(first.Bootstrap(), <-firstResult, <-secondResult))
-				w.wantRecovery(nodes)
-			})
-		})
-	}
-}
-
-// A broker that allows each process one connection ends the older one, with or without an error. A node can learn that only by trying.
-func TestOneConnection(t *testing.T) {
-	t.Parallel()
-	for _, isSilent := range []bool{false, true} {
-		t.Run(fmt.Sprint("silent=", isSilent), func(t *testing.T) {
-			runOn(t, func(w *world) {
-				w.locked(func() { w.isSilent = isSilent })
-				nodes := w.form(3, spec{change: func(c *grapevine.Config) { c.Seeds = append(c.Seeds, network+":pod-1") }})
-				time.Sleep(2 * time.Hour)
-				for _, n := range nodes {
-					w.wantText("the log", n.log.Records("cannot listen for other nodes on the broker", slog.LevelWarn), "allows only one", "client ID")
-					var connects int
-					w.locked(func() { connects = w.connects[[2]string{n.name, n.name}] })
-					if connects > 2 || n.log.Count("link down")+n.log.Count("no connection") > 0 {
-						w.t.Errorf("%s has connected %d times, or has lost a link or its broker", n.name, connects)
-					}
-				}
-				w.wantRecovery(nodes)
-
-				w.locked(func() { w.side["alone"] = 1 })
-				n, result := w.launch(spec{name: "alone", timeout: time.Minute})
-				w.wantText("the error", <-result, "no other node answers", "allows only one")
-				w.wantText("the log", n.log, "cannot listen for other nodes on the broker")
-			}, oneClient)
-		})
-	}
-}
-
-// An outage during the first attempt to listen must not pass for a broker that allows only one connection.
-func TestOutageDuringTrial(t *testing.T) {
-	t.Parallel()
-	run(t, func(w *world) {
-		first, firstResult := w.launch(spec{})
-		second, secondResult := w.launch(spec{})
-		for range 10 {
-			for len(w.listeners()) == 0 {
-				time.Sleep(time.Millisecond)
-			}
-			time.Sleep(time.Duration(w.seed) * 10 * time.Millisecond)
-			w.stopFor(50 * time.Millisecond)
-		}
-		nodes := []*node{first, second}
-		w.wantWhole(time.Minute, nodes)
-		if first.log.Count("allows only one")+second.log.Count("allows only one") > 0 {
-			w.t.Error("a node blames its adapter")
-		}
-		w.check(errors.Join(first.Bootstrap(), <-firstResult, <-secondResult))
-		w.wantRecovery(nodes)
-	})
-}
-
-// The calls of a node go unanswered if its connection has died without an error, and a new connection then works beside the dead one.
-func TestSilentRestartOfBroker(t *testing.T) {
-	t.Parallel()
-	run(t, func(w *world) {
-		w.locked(func() { w.isSilent = true })
-		nodes := w.form(4, spec{})
-		w.stopFor(0)
-		time.Sleep(time.Minute)
-		for _, n := range nodes {
-			if n.log.Count("cannot listen") > 0 {
-				w.t.Errorf("%s blames its adapter", n.name)
-			}
-		}
 		w.split(nodes)
 		w.wantRecovery(nodes)
 	})

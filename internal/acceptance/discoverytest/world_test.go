@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -65,12 +66,12 @@ func runOn(t *testing.T, f func(*world), kinds ...kind) {
 			highest := make(map[string]float64)
 			for seed := range seeds {
 				play(t, k, seed, func(w *world) {
-					w.recorded = func(name string, value float64) { highest[name] = max(highest[name], value) }
+					w.recorded = func(name string, value float64) { highest[name] = max(highest[name], math.Ceil(10*value)/10) }
 					f(w)
 				})
 			}
 			if len(highest) > 0 {
-				t.Logf("%s, the highest of %d runs: %.3v", t.Name(), seeds, highest)
+				t.Logf("%s, the highest of %d runs: %v", t.Name(), seeds, highest)
 			}
 		})
 	}

@@ -200,6 +200,23 @@ func TestCutWhilePeerStops(t *testing.T) {
 	})
 }
 
+// Each host loses power as soon as its node has shut down, so the last link of the last node may time out too. A member that has
+// failed long before must not make that look like a partition.
+func TestLastNodeAfterPowerOffs(t *testing.T) {
+	gossiptest.RunSeeds(t, 10, func(s *gossiptest.Sim) {
+		s.SkipCheck() // no node remains
+		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, h.Config())} })
+		s.RunFor(10 * time.Second)
+		c.Crash(0)
+		s.RunFor(time.Minute)
+		for i := 1; i < 4; i++ {
+			nodetest.Must(s, c.App(i).Shutdown(s.Context()))
+			c.PowerOff(i)
+			s.RunFor(15 * time.Second)
+		}
+	})
+}
+
 // A lingering application keeps running after its node has shut down.
 type lingering struct{ *gossip.Gossip }
 
