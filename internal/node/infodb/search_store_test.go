@@ -90,6 +90,19 @@ func (d disk) hasPutAfterGap() bool {
 	return false
 }
 
+// mayHaveOrphans reports whether a chunk above the range of the primary index follows one that is missing, or whose Delete is pending.
+func (d disk) mayHaveOrphans() bool {
+	index := struct{ Next int }{Next: 1} // for a missing index
+	_ = json.Unmarshal([]byte(d.cells[primaryKey].value), &index)
+	for key, c := range d.cells {
+		n, _ := strconv.Atoi(strings.TrimPrefix(key, primaryKey+"."))
+		if previous := d.cells[chunk(n-1)]; n > index.Next && c.value != "" && (previous.value == "" || slices.Contains(previous.pending, "")) {
+			return true
+		}
+	}
+	return false
+}
+
 // hasShorterIndex reports whether a failed write would move the end of the primary index back.
 func (d disk) hasShorterIndex() bool {
 	end := func(value string) int {

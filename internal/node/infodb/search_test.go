@@ -55,6 +55,9 @@ func TestStoreFaults(t *testing.T) { searchAll(t, []int{current}, nil) }
 // It also excuses what no start can foresee, because those releases do not keep the invariants:
 //   - a false report of damage, if a pending write of a chunk may leave a gap. At an upgrade, that is a Delete, or a Put after
 //     a missing chunk. At a rollback, it is any write;
+//   - a false report of another process during the recovery, if an interrupted cleanup of the release has left chunks after a gap above
+//     the index. Once an append has closed the gap, they look exactly like those of a running process, so the node takes the store over.
+//     TestChunksAfterGap in package persisttest checks that this loses nothing;
 //   - a deleted entry that returns, if a Delete of release 9 was pending at the upgrade, and the primary index is then unreadable;
 //   - an entry that is lost or returns, if release 10 has left a pending index that ends too early, and a failed write also vanishes.
 func TestStoreFaultsAcrossReleases(t *testing.T) {
@@ -150,7 +153,7 @@ func (s *search) explore(before state, history []event) {
 		s.leftOut++
 		return
 	case isBeforeUpgrade:
-		next.release, next.mayGetGap = current, hasDelete
+		next.release, next.mayGetGap, next.hasOrphans = current, hasDelete, before.mayHaveOrphans()
 		if s.from == 10 {
 			next.mayGetGap, next.mayShrink = hasDelete || before.hasPutAfterGap(), before.hasShorterIndex()
 		}
@@ -299,7 +302,7 @@ func hasLeftovers(d disk, below, above bool) bool {
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
 	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.hasReverted,
-		s.hasGoneBack, s.writesLeft, s.release))
+		s.hasGoneBack, s.hasOrphans, s.writesLeft, s.release))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue
