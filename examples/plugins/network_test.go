@@ -60,7 +60,9 @@ type front struct {
 
 // startFront starts a front at addr, which may have the port 0. It runs until the test ends.
 func startFront(t testing.TB, addr, target string, delay time.Duration) (*front, error) {
-	l, err := net.Listen("tcp", addr)
+	var plain net.ListenConfig
+	plain.SetMultipathTCP(false) // such a socket does not support the filter of darken
+	l, err := plain.Listen(t.Context(), "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
