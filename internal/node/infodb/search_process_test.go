@@ -54,6 +54,7 @@ type state struct {
 	mayGetGap    bool // whether a write that was pending when the release changed may leave a gap in the log
 	mayUseDoomed bool // whether the current code has relied on the copy of the index while a Delete of release 9 was pending
 	hasOrphans   bool // whether an earlier release may have left chunks after a gap above the index
+	hasLateFirst bool // whether an earlier release has left a pending index in a store without one
 	mayShrink    bool // whether release 10 has left a pending index that ends before the stored one
 }
 

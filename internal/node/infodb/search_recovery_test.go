@@ -31,9 +31,10 @@ func (s *search) checkRecovery(p *process, history []event) {
 	p.state, p.problems = &st, nil
 	p.store.disk, p.store.chooser, p.store.log = &st.disk, new(chooser), []event{{what: "the faults end"}}
 	problems, log := s.recover(p)
-	if st.hasOrphans && slices.Contains(problems, falseIntruder) { // Check reports that process with an error, which is a false alarm too
-		problems = slices.DeleteFunc(problems, func(problem string) bool { return problem == falseIntruder || problem == falseAlarm })
-	}
+	isTakeover := st.hasOrphans && slices.Contains(problems, falseIntruder) // Check reports that with an error, which is a false alarm too
+	problems = slices.DeleteFunc(problems, func(problem string) bool {
+		return problem == falseIntruder && isTakeover || problem == falseAlarm && (isTakeover || st.hasLateFirst)
+	})
 	s.record(slices.DeleteFunc(problems, st.excuses), slices.Concat(history, log))
 }
 

@@ -58,6 +58,8 @@ func TestStoreFaults(t *testing.T) { searchAll(t, []int{current}, nil) }
 //   - a false report of another process during the recovery, if an interrupted cleanup of the release has left chunks after a gap above
 //     the index. Once an append has closed the gap, they look exactly like those of a running process, so the node takes the store over.
 //     TestChunksAfterGap in package persisttest checks that this loses nothing;
+//   - a false report of loss during the recovery, if the first index of the release was pending at the upgrade. The node may see it, and
+//     then a shorter one that an earlier process of the current code has left pending. It rewrites the log;
 //   - a deleted entry that returns, if a Delete of release 9 was pending at the upgrade, and the primary index is then unreadable;
 //   - an entry that is lost or returns, if release 10 has left a pending index that ends too early, and a failed write also vanishes.
 func TestStoreFaultsAcrossReleases(t *testing.T) {
@@ -154,6 +156,8 @@ func (s *search) explore(before state, history []event) {
 		return
 	case isBeforeUpgrade:
 		next.release, next.mayGetGap, next.hasOrphans = current, hasDelete, before.mayHaveOrphans()
+		primary := before.cells[primaryKey]
+		next.hasLateFirst = primary.value == "" && slices.ContainsFunc(primary.pending, isIndex)
 		if s.from == 10 {
 			next.mayGetGap, next.mayShrink = hasDelete || before.hasPutAfterGap(), before.hasShorterIndex()
 		}
@@ -302,7 +306,7 @@ func hasLeftovers(d disk, below, above bool) bool {
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
 	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.hasReverted,
-		s.hasGoneBack, s.hasOrphans, s.writesLeft, s.release))
+		s.hasGoneBack, s.hasOrphans, s.hasLateFirst, s.writesLeft, s.release))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue
