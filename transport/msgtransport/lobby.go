@@ -80,7 +80,7 @@ func (l *lobby) announce(isCall bool) {
 // hear handles a beacon that has arrived in the lobby. It may be old or forged, so it never ends a search.
 func (l *lobby) hear(m *message, now instant) {
 	li, isOwn := l.listener, m.from.run == l.e.run
-	li.unheard, l.unanswered, l.isInDoubt = 0, 0, false
+	li.heardAt, li.unheard, l.unanswered, l.isInDoubt = now, 0, 0, false
 	if isOwn {
 		li.hasEcho, l.attempts.failures, l.attempts.err = true, 0, nil
 		return
@@ -123,6 +123,9 @@ func (l *lobby) receive(m *message, now instant) {
 		l.remember(sender)
 		for _, s := range l.searches {
 			s.offer(sender.name)
+		}
+		if li := l.listener; m.isListening && li != nil && li.trial.isDeciding() {
+			li.trial.hasRival = true
 		}
 		if m.isListening && !l.avoids(sender.name, now) {
 			l.listenerAnswered(sender)

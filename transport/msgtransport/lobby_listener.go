@@ -39,8 +39,9 @@ type listener struct {
 	// The endpoint's mutex guards the following fields.
 	hasDialed   bool // whether Connect has been called
 	isConnected bool
-	hasEcho     bool // whether one of the node's own calls has arrived
-	unheard     int  // the node's calls since anything last arrived
+	hasEcho     bool    // whether one of the node's own calls has arrived
+	heardAt     instant // when anything last arrived
+	unheard     int     // the node's calls since anything last arrived
 }
 
 // listen connects to the lobby in the background, unless the node is listening already or has to wait.

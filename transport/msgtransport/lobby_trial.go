@@ -14,6 +14,9 @@ const (
 	trialPings   = 5
 	trialBeacons = 4
 
+	// displaceDelay is how long a broker may take to end the older of two connections.
+	displaceDelay = 2 * time.Second
+
 	// exclusiveFor is how long a node does not listen after its listener has displaced the usual connection. Afterward, it tries again
 	// only while it has no link. The conclusion must not be final, because a series of faults can look the same.
 	exclusiveFor = time.Hour
@@ -31,6 +34,7 @@ type trial struct {
 	// The endpoint's mutex guards the following fields.
 	isSuspect bool  // whether the listener has worked after the usual connection had stopped
 	failure   error // why that has stopped, if the trial has to report it
+	hasRival  bool  // whether another listener has answered since, which may take the subscription or its messages
 	isOver    bool
 }
 
@@ -68,12 +72,17 @@ func (t *trial) isDeciding() bool { return t.isRunning() && t.isSuspect }
 func (l *lobby) try(li *listener, conn Conn, s *session) {
 	e, t := l.e, li.trial
 	e.mu.Lock()
-	pause := l.patience() // the broker may take a moment to end the older connection
-	since := e.now() + pause
+	pause := l.patience()
 	e.mu.Unlock()
 
-	// An outage of the broker breaks both connections.
-	isCompatible := s.worksAfter(li.ctx, pause)
+	// The first test comes early, so that the links outlast a silent end of s. An outage of the broker breaks both connections.
+	since, isCompatible := e.now(), true
+	for _, delay := range [...]time.Duration{pause, displaceDelay} {
+		if isCompatible {
+			since = e.now() + delay
+			isCompatible = s.worksAfter(li.ctx, delay)
+		}
+	}
 	isSuspect := !isCompatible && l.echoes(li, conn, 1, pause)
 	e.mu.Lock()
 	if isSuspect && s.aliveAt >= since && s.ctx.Err() == nil { // the pings were only slow
@@ -89,8 +98,7 @@ func (l *lobby) try(li *listener, conn Conn, s *session) {
 		s.fail(errors.New("the connection has stopped working"))
 		select {
 		case next := <-t.reconnected:
-			time.Sleep(pause)
-			isCompatible = l.echoes(li, conn, 2, pause)
+			isCompatible = next.sleep(li.ctx, displaceDelay, nil) == nil && l.stillListens(li, conn, pause)
 			isExclusive = !isCompatible && next.worksAfter(li.ctx, 0)
 		case <-time.After(maxConnectTimeout):
 		case <-li.ctx.Done():
@@ -101,16 +109,36 @@ func (l *lobby) try(li *listener, conn Conn, s *session) {
 	defer e.mu.Unlock()
 	t.isOver, l.attempts.isCompatible = true, l.attempts.isCompatible || isCompatible
 	switch {
-	case isExclusive:
+	case isExclusive && !t.hasRival:
 		l.attempts.err, l.attempts.retryAt = errDisplaced, e.now()+exclusiveFor
 		e.notify(notice(unheardText, errDisplaced))
-	case isCompatible && t.failure != nil:
+	case t.failure != nil && e.outage == nil && e.session.isUp:
 		e.notify(notice(outageText, t.failure))
 		e.notify(notice(recoveryText, nil))
 	}
 	if !isCompatible && li == l.listener {
 		l.stopListening()
 	}
+}
+
+// stillListens reports whether li receives anything. It also sends a call, which reveals any other listener.
+func (l *lobby) stillListens(li *listener, conn Conn, pause time.Duration) bool {
+	e := l.e
+	e.mu.Lock()
+	start := e.now()
+	l.survey(start)
+	l.update(start)
+	e.mu.Unlock()
+	if l.echoes(li, conn, 2, pause) {
+		return true
+	}
+	select { // leaves time for the calls, because Publish may have failed immediately
+	case <-time.After(trialBeacons * pause):
+	case <-li.ctx.Done():
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return li.heardAt >= start
 }
 
 // echoes reports whether a beacon with the given stamp, published through conn, returns to li.

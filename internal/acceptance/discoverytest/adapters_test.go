@@ -43,14 +43,21 @@ func TestOneConnection(t *testing.T) {
 	for _, isSilent := range []bool{false, true} {
 		t.Run(fmt.Sprint("silent=", isSilent), func(t *testing.T) {
 			runOn(t, func(w *world) {
-				w.locked(func() { w.isSilent = isSilent })
+				w.locked(func() {
+					w.isSilent = isSilent
+					if !isSilent { // a late and silent end takes longer to notice than the links last
+						w.endDelay = time.Duration(w.seed%4) * 500 * time.Millisecond
+					}
+				})
 				nodes := w.form(3, spec{change: func(c *grapevine.Config) { c.Seeds = append(c.Seeds, network+":pod-1") }})
 				time.Sleep(80 * time.Minute)
 				for _, n := range nodes {
 					w.wantText("the log", n.log.Records("cannot listen for other nodes on the broker", slog.LevelWarn), "allows only one", "client ID")
 					var connects int
 					w.locked(func() { connects = w.connects[[2]string{n.name, n.name}] })
-					if connects > 2 || n.log.Count("link down")+n.log.Count("no connection") > 0 {
+					// Until a late end, the listeners answer each other, which makes a trial inconclusive.
+					isDisturbed := connects > 2 || n.log.Count("no connection") > 0
+					if isDisturbed && w.endDelay == 0 || connects > 10 || n.log.Count("ping timeout") > 0 {
 						w.t.Errorf("%s has connected %d times, or has lost a link or its broker", n.name, connects)
 					}
 				}
@@ -151,6 +158,37 @@ func TestStallDuringTrial(t *testing.T) {
 			w.end(func(c *client) bool { return c.inbox == lobby })
 			clear(w.side)
 		})
+		w.wantRecovery(nodes)
+	})
+}
+
+// Another listener can take the subscription of the one that is on trial, or its messages.
+func TestResetBesideAnotherListener(t *testing.T) {
+	t.Parallel()
+	run(t, func(w *world) {
+		var nodes []*node
+		var results []<-chan error
+		for range 3 {
+			n, result := w.launch(spec{bootstraps: true})
+			nodes, results = append(nodes, n), append(results, result)
+		}
+		for len(w.listeners()) == 0 {
+			time.Sleep(time.Millisecond)
+		}
+		// The others do not hear this node for a while, so one of them listens too.
+		name := w.listeners()[0]
+		time.Sleep(time.Duration(w.seed) * 5 * time.Millisecond)
+		w.locked(func() {
+			w.isSilent = true
+			w.end(func(c *client) bool { return c.inbox == name })
+		})
+		time.Sleep(time.Minute)
+		for i, n := range nodes {
+			w.check(<-results[i])
+			if n.log.Count("allows only one") > 0 {
+				w.t.Errorf("%s blames its adapter", n.name)
+			}
+		}
 		w.wantRecovery(nodes)
 	})
 }

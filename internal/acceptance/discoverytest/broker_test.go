@@ -37,6 +37,7 @@ type broker struct {
 	latency  time.Duration
 	loss     float64
 	isDown   bool
+	endDelay time.Duration                 // how long the kind oneClient takes to end a connection
 	isSilent bool                          // whether Publish hides that a connection has been ended
 	denies   func(verb, inbox string) bool // may be nil; the verb is "publish" or "subscribe"
 	side     map[string]int                // for each process; each side is like a broker of its own
@@ -150,7 +151,9 @@ func (b *broker) connect(_ context.Context, process, inbox string, deliver func(
 	case b.kind == takeover:
 		b.end(func(c *client) bool { return c.inbox == inbox && b.side[c.process] == b.side[process] })
 	case b.kind == oneClient:
-		b.end(func(c *client) bool { return c.process == process })
+		older := slices.Concat(b.clients[process], b.clients[lobby])
+		isOlder := func(c *client) bool { return c.process == process && slices.Contains(older, c) }
+		time.AfterFunc(b.endDelay, func() { b.locked(func() { b.end(isOlder) }) })
 	}
 	c := &client{broker: b, process: process, inbox: inbox, wake: make(chan struct{}, 1), closed: make(chan struct{})}
 	if b.kind == workQueue {

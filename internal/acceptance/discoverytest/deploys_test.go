@@ -85,14 +85,19 @@ func TestRollingUpdateWithBootstrap(t *testing.T) {
 func TestListenerIsReplaced(t *testing.T) {
 	t.Parallel()
 	run(t, func(w *world) {
-		listener, others := w.split(w.form(3, spec{}))
-		w.crash(listener)
-		w.await("a new listener", 15*time.Second, func() error {
-			if len(w.listeners()) == 0 {
-				return errors.New("no node listens")
-			}
-			return nil
-		})
+		others := w.form(4, spec{})
+		for range 2 { // the nodes dial their seed anyway when they lose the node through which they have joined
+			time.Sleep(10 * time.Minute) // they now probe the seed only every few minutes
+			var listener *node
+			listener, others = w.split(others)
+			w.crash(listener)
+			w.await("a new listener", 10*time.Second, func() error {
+				if len(w.listeners()) == 0 {
+					return errors.New("no node listens")
+				}
+				return nil
+			})
+		}
 		w.wantRecovery(append(others, w.start(1, spec{bootstraps: true})...))
 	})
 }
