@@ -29,8 +29,8 @@ const (
 	// a node that is alone announces itself within that time. Half of it suffices if several nodes have refused this one.
 	refusalPatience = 30 * time.Second
 
-	// strangerInterval is the least time between two dials by heard, which anyone on the broker can cause.
-	strangerInterval = 2 * time.Second
+	// mergeInterval is the least time between two dials by heard, which anyone on the broker can cause.
+	mergeInterval = 2 * time.Second
 )
 
 func isAnyNode(a transport.Addr) bool { return a.String() == plugin.AnyNode }
@@ -150,7 +150,7 @@ func (d *discovery) heard(name string) {
 		return
 	}
 	if addrs := d.core.UnknownAddrs([]wire.Addr{{Network: d.seed.Network(), Address: name}}); len(addrs) > 0 {
-		d.dialAt = now + int64(strangerInterval)
+		d.dialAt = now + int64(mergeInterval)
 		d.step(core.Input{Kind: core.InJoin, Addrs: addrs})
 	}
 }

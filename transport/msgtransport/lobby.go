@@ -40,7 +40,7 @@ type lobby struct {
 
 	searches []*search // the dials that are waiting for an answer
 	last     string    // the node that the previous search has found
-	isAlone  bool      // whether a search has found nobody, and the listener has heard nobody since
+	isAlone  bool      // whether a search has found no other node, and the listener has not heard one since
 
 	schedule
 	listener *listener // nil unless this node listens, or is connecting in order to

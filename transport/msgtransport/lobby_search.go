@@ -69,7 +69,7 @@ func (e *endpoint) dialAny(ctx context.Context) (net.Conn, error) {
 	}
 }
 
-// search returns the name of another node that has answered by endAt, or "" if there is none. A routine search only makes sure
+// search returns the name of another node that has answered by endAt, or "" if no node has. A routine search only makes sure
 // that some node listens.
 func (l *lobby) search(ctx context.Context, isRoutine bool, endAt instant) (string, error) {
 	e, now := l.e, l.e.now()

@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
-// This file finds out whether the broker ends a node's usual connection when its listener connects. See "The trial" in DESIGN.md.
+// This file finds out whether the broker closes a node's usual connection when its listener connects. See "The trial" in DESIGN.md.
 const (
 	// A connection counts as broken if trialPings pings, or trialBeacons beacons, do not return through it.
 	trialPings   = 5
@@ -76,12 +76,11 @@ func (l *lobby) try(li *listener, conn Conn, s *session) {
 	e.mu.Unlock()
 
 	// The first test comes early, so that the links outlast a silent end of s. An outage of the broker breaks both connections.
-	since, isCompatible := e.now(), true
-	for _, delay := range [...]time.Duration{pause, displaceDelay} {
-		if isCompatible {
-			since = e.now() + delay
-			isCompatible = s.worksAfter(li.ctx, delay)
-		}
+	since := e.now() + pause
+	isCompatible := s.worksAfter(li.ctx, pause)
+	if isCompatible {
+		since = e.now() + displaceDelay
+		isCompatible = s.worksAfter(li.ctx, displaceDelay)
 	}
 	isSuspect := !isCompatible && l.echoes(li, conn, 1, pause)
 	e.mu.Lock()

@@ -4,8 +4,8 @@
 // # The models
 //
 // Each case runs on three kinds of broker. One delivers a message to all subscribers of its inbox. A work queue delivers it to one of
-// them, and keeps it while there is none. The third ends a subscription when another one to the same inbox begins, as MQTT does if the
-// client ID depends on the inbox. A fourth kind, which allows each process only one connection, has cases of its own.
+// them, and keeps it while it has no subscriber. The third closes a subscription when another one to the same inbox begins, as MQTT does if
+// the client ID depends on the inbox. A fourth kind, which allows each process only one connection, has cases of its own.
 //
 // # The oracle
 //
