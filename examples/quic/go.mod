@@ -4,7 +4,7 @@ go 1.26.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270104190820-036e74fed71d
+	github.com/grapevine-go/grapevine v0.0.0-20270104204917-09a486acae1b
 	github.com/quic-go/quic-go v0.67.0
 )
 
