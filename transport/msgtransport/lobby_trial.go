@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
-// This file finds out whether the broker closes a node's usual connection when its listener connects. See "The trial" in DESIGN.md.
+// This file finds out whether the broker closes a node's usual connection when its listener connects. See "The lobby" in DESIGN.md.
 const (
 	// A connection counts as broken if trialPings pings, or trialBeacons beacons, do not return through it.
 	trialPings   = 5
