@@ -211,7 +211,7 @@ func TestLongOutage(t *testing.T) {
 	})
 }
 
-// halves returns the nodes of two clusters that have never met, and connects their brokers.
+// halves returns the nodes of two clusters that have never met, and are still on different sides of the broker.
 func (w *world) halves(size int) []*node {
 	w.t.Helper()
 	nodes := w.form(size, spec{})
@@ -222,7 +222,6 @@ func (w *world) halves(size int) []*node {
 	})
 	nodes = append(nodes, w.form(size, spec{})...)
 	time.Sleep(10 * time.Minute) // the nodes now probe their seed only every few minutes
-	w.locked(func() { clear(w.side) })
 	return nodes
 }
 
@@ -232,7 +231,8 @@ func TestHalvesMerge(t *testing.T) {
 		t.Run(fmt.Sprint("nodes=", size), func(t *testing.T) {
 			run(t, func(w *world) {
 				nodes := w.halves(size)
-				w.wantWhole(2*time.Minute, nodes)
+				w.locked(func() { clear(w.side) })
+				w.wantWhole(mergeLimit, nodes)
 				w.split(nodes)
 				w.wantRecovery(nodes)
 			})

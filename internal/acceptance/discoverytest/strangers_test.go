@@ -108,7 +108,8 @@ func TestStrangerKeepsNoHalvesApart(t *testing.T) {
 	run(t, func(w *world) {
 		nodes := w.halves(3)
 		stranger := w.intrude(mistakes[w.seed%3].spec)
-		w.wantWhole(6*time.Minute, nodes)
+		w.locked(func() { clear(w.side) })
+		w.wantWhole(mergeLimit, nodes)
 		stranger.Close()
 		w.wantRecovery(nodes)
 	})
@@ -168,7 +169,7 @@ func TestRefusedGroupWaits(t *testing.T) {
 
 		w.check(keys.Set([]byte(rightKey)))
 		nodes = append(nodes, first, second)
-		w.wantWhole(6*time.Minute, nodes)
+		w.wantWhole(mergeLimit, nodes)
 		w.check(errors.Join(<-firstResult, <-secondResult))
 		w.wantRecovery(nodes)
 	})

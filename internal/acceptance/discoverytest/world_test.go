@@ -30,6 +30,9 @@ const (
 	anyNode     = network + ":*"
 	clusterName = "shop"
 	rightKey    = "the key that all good nodes have"
+
+	// mergeLimit is the time for two listeners to meet. It is generous, because a work queue passes only half of their calls to each other.
+	mergeLimit = 6 * time.Minute
 )
 
 func isFull() bool { return os.Getenv("GRAPEVINE_FULL") == "1" }
@@ -280,7 +283,7 @@ func (w *world) crash(n *node) {
 // split returns the node that listens in the lobby, and the others. There must be exactly one listener.
 func (w *world) split(nodes []*node) (listener *node, others []*node) {
 	w.t.Helper()
-	w.await("one listener", 2*time.Minute, func() error {
+	w.await("one listener", mergeLimit, func() error {
 		names := w.listeners()
 		i := slices.IndexFunc(nodes, func(n *node) bool { return slices.Equal(names, []string{n.name}) })
 		if i < 0 {
@@ -333,7 +336,7 @@ func (w *world) wantRecovery(nodes []*node) {
 	for _, n := range nodes {
 		w.write(n)
 	}
-	w.await("recovered", 2*time.Minute, func() error {
+	w.await("recovered", mergeLimit, func() error {
 		errs := []error{w.apart(nodes)}
 		for _, n := range nodes {
 			errs = append(errs, n.CheckReady(), recoverytest.CheckStatus(n.Status()))
