@@ -218,8 +218,9 @@ func TestFloodInLobby(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		perNode := w.rate(20*time.Second) / float64(len(nodes))
 		w.recorded("messages per node", perNode)
-		if perNode > 30 {
-			w.t.Errorf("each node causes %.0f messages a second, want at most 30", perNode)
+		// Every node may listen, and send 20 responses a second. One that begins to within the period adds a burst of 300, and gets answers.
+		if perNode > 45 {
+			w.t.Errorf("each node causes %.0f messages a second, want at most 45", perNode)
 		}
 		for _, n := range members {
 			if n.log.Count("no connection")+n.log.Count("ping timeout") > 0 {
