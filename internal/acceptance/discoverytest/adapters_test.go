@@ -72,6 +72,23 @@ func TestOneConnection(t *testing.T) {
 	}
 }
 
+// Two nodes that have no link find each other without a restart once the broker allows a second connection.
+func TestOneConnectionIsTriedAgain(t *testing.T) {
+	t.Parallel()
+	runOn(t, func(w *world) {
+		nodes := w.disturbTrial(func(*node) {})
+		for _, n := range nodes {
+			w.wantText("the log", n.log, "allows only one")
+		}
+		w.locked(func() {
+			w.kind = fanOut
+			clear(w.side)
+		})
+		w.wantWhole(time.Hour+mergeLimit, nodes)
+		w.wantRecovery(nodes)
+	}, oneClient)
+}
+
 // An outage during the first attempt to listen must not pass for a broker that allows only one connection.
 func TestOutageDuringTrial(t *testing.T) {
 	t.Parallel()

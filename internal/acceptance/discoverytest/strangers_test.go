@@ -14,7 +14,10 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // mistakes are the ways in which a node can be misconfigured, with the error of its start.
@@ -101,6 +104,43 @@ func TestRefusalIsForgotten(t *testing.T) {
 		w.check(errors.Join(first.Bootstrap(), <-firstResult, <-secondResult))
 		w.wantRecovery([]*node{first, second})
 	}, fanOut)
+}
+
+// A node from gossip.New keeps running after a refusal has ended WaitJoined. Although it is bootstrapped, it is not ready until it
+// is bootstrapped again, or the refusals have ended.
+func TestReadinessAfterRefusal(t *testing.T) {
+	t.Parallel()
+	for _, remedy := range []string{"bootstrap", "stranger stops"} {
+		t.Run(remedy, func(t *testing.T) {
+			run(t, func(w *world) {
+				stranger := w.intrude(mistakes[w.seed%3].spec)
+				keys, err := transport.NewKeyring([]byte(rightKey))
+				w.check(err)
+				tr, err := w.listen(w.t.Context(), "refused", &streamtransport.Options{TLS: keys.TLS()})
+				w.check(err)
+				seeds := []resolver.Resolver{resolver.Static(transport.MakeAddr(network, "*"))}
+				cfg := gossip.Config{NodeID: 1, ClusterID: clusterName, Transport: tr, Resolvers: seeds, Seed: w.seed + 1}
+				g, stop := nodetest.StartStop(w.t, cfg)
+				w.stops = append(w.stops, func() { _ = errors.Join(stop(), tr.Close()) })
+				w.check(g.Bootstrap())
+				if joined, err := g.WaitJoined(w.t.Context()); joined {
+					w.t.Fatalf("WaitJoined = true, %v, want false", err)
+				}
+				time.Sleep(5 * time.Minute)
+				if g.CheckReady() == nil {
+					w.t.Fatal("the node is ready although it is refused")
+				}
+
+				if remedy == "bootstrap" {
+					w.check(g.Bootstrap())
+				} else {
+					stranger.Close()
+				}
+				w.await("ready", time.Minute, g.CheckReady)
+				w.wantRecovery(w.start(1, spec{}))
+			})
+		})
+	}
 }
 
 func TestStrangerKeepsNoHalvesApart(t *testing.T) {
