@@ -5,7 +5,7 @@ go 1.25.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/armon/go-metrics v0.4.1 // v0.4.1: the version that memberlist requires
-	github.com/grapevine-go/grapevine v0.0.0-20270104221151-4a453486d8fc
+	github.com/grapevine-go/grapevine v0.0.0-20270104223041-8d65ac2f05c6
 	github.com/hashicorp/go-metrics v0.6.0 // v0.6.0: the version that memberlist requires
 	github.com/hashicorp/memberlist v0.6.0 // v0.6.0: the first version without CVE-2026-14362; v0.7.0 would change an importer's metrics library
 	google.golang.org/protobuf v1.36.8 // v1.36.8: the version that hashicorp/go-metrics requires
