@@ -41,8 +41,6 @@ requirements() { .ci/modules; }
 
 installs() { .ci/installs; }
 
-# import_cost is not part of the release check, because a new Go release may move its counts.
-import_cost() { full_size ImportCost ./internal/lint/archtest; }
 
 workflows() {
 	type actionlint shellcheck >/dev/null 2>&1 || conda actionlint shellcheck # actionlint checks each script with shellcheck
@@ -133,7 +131,7 @@ advisories() {
 # minimum versions of the dependencies.
 newest() {
 	git clone -q --shared . "$out/newest"
-	(cd "$out/newest" && export GOTOOLCHAIN=$newest_go && go get -u -t ./... && go mod tidy && go test -timeout=30m -skip='^TestLowestVersions$' ./...)
+	(cd "$out/newest" && export GOTOOLCHAIN=$newest_go && go get -u -t ./... && go mod tidy && go test -timeout=30m ./...)
 }
 
 # oldest builds the code with the oldest Go release that go.mod allows. It runs the tests with Go 1.25.2, because earlier

@@ -1,3 +1,2 @@
-// Package archtest checks the layering of the repository, the determinism of the protocol, the versions in
-// go.mod, and how much code an importer compiles.
+// Package archtest checks the layering of the repository and the determinism of the protocol.
 package archtest
