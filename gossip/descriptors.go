@@ -87,6 +87,47 @@ func (g *Gossip) describe(desc *NodeDescriptor) error {
 	return err
 }
 
+// bareOwnDescriptor returns the descriptor in the write c if it is this node's own, and lacks the fields that the node
+// fills in. Otherwise it returns nil. Without those fields, other members would not know the node's limits, hubs or
+// capabilities, or that it is draining.
+func (g *Gossip) bareOwnDescriptor(c *command) *NodeDescriptor {
+	id, _ := descriptorNode(c.Key)
+	if c.Op != core.OpAdd || id == 0 || id != g.GetNodeID() {
+		return nil
+	}
+	desc := new(NodeDescriptor)
+	if desc.UnmarshalVT([]byte(c.Value)) != nil || desc.Forgets {
+		return nil
+	}
+	return desc
+}
+
+// submitDescriptor queues the write c as a call of SetNodeDescriptor with desc. The TTL and the version of c do not
+// apply, because the node maintains its descriptor itself.
+func (g *Gossip) submitDescriptor(c *command, desc *NodeDescriptor) error {
+	g.describing.Lock()
+	defer g.describing.Unlock()
+	complete, err := g.descriptorCommand(desc)
+	if err != nil {
+		return err
+	}
+	c.Command = complete.Command
+	c.mode = writeMode{}
+	if err := g.enqueue(c); err != nil {
+		return err
+	}
+	g.rememberDescriptor(desc)
+	return nil
+}
+
+// rememberDescriptor keeps a copy of the application's descriptor, for describeAgain. The caller must hold g.describing.
+func (g *Gossip) rememberDescriptor(desc *NodeDescriptor) {
+	name := desc.GetName()
+	g.describedName.Store(&name)
+	g.described = proto.Clone(desc).(*NodeDescriptor)
+	g.described.NodeId = 0 // the node may have switched to another ID by the time SetDraining uses the descriptor
+}
+
 // deferDescriptor validates desc and saves it for publishDescriptor if Run has not loaded the node ID yet. It
 // returns false if the caller has to publish desc itself.
 func (g *Gossip) deferDescriptor(desc *NodeDescriptor) (waits bool, err error) {
@@ -176,7 +217,7 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc.DialOnly, desc.Hubs, desc.Draining = g.cfg.DialOnly, nil, g.draining.Load() || g.warmingUp.Load()
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {
 		desc.NodeId = cmp.Or(desc.NodeId, uint64(id))
-		// A dial-only node has no default address, because members of earlier releases would dial it.
+		// A dial-only node has no default address, because nobody can dial it.
 		if desc.GetAddress().GetAddress() == "" && !desc.DialOnly {
 			desc.Address = &gossippb.UnresolvedAddr{Network: g.addr.Network(), Address: g.addr.String()}
 		}

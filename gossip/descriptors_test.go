@@ -1,11 +1,15 @@
 package gossip_test
 
 import (
+	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
@@ -231,4 +235,49 @@ func TestDefaultDescriptorIgnoresCommandLimit(t *testing.T) {
 		}
 		mustStop(t, stop)
 	})
+}
+
+// A descriptor that the application writes under the node's own key must keep the fields that the node fills in. Without
+// them, other members would not know the node's limits or capabilities, or that it is draining.
+func TestOwnDescriptorWrittenAsEntry(t *testing.T) {
+	key, desc := gossip.MakeNodeIDKey(1), &gossip.NodeDescriptor{NodeId: 1, Build: "v2"}
+	value, err := proto.Marshal(desc)
+	if err != nil {
+		t.Fatal(err)
+	}
+	put := func(opts func() *gossip.WriteOptions) func(*gossip.Gossip) error {
+		return func(g *gossip.Gossip) error { return g.Put(context.Background(), key, value, opts()) }
+	}
+	for name, write := range map[string]func(*gossip.Gossip) error{
+		"AddInfoProto": func(g *gossip.Gossip) error { return g.AddInfoProto(key, desc, time.Second) },
+		"Replicas":     put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Replicas: 1} }),
+		"Ephemeral":    put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Ephemeral: true} }),
+		"Version":      put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Version: time.Now()} }),
+		"Repair":       put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Version: time.Now(), Repair: true} }),
+		"AddInfos": func(g *gossip.Gossip) error {
+			return g.AddInfos(context.Background(), maps.All(map[string]gossip.Info{key: {Value: value}}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				a, b := start(t, config(net, 1)), start(t, config(net, 2))
+				pass(time.Second)
+				var want gossip.NodeDescriptor
+				if err := errors.Join(b.GetInfoProto(key, &want), write(a)); err != nil {
+					t.Fatal(err)
+				}
+				want.Build = desc.Build
+				for _, want.Draining = range []bool{false, true} {
+					if err := a.SetDraining(want.Draining); err != nil {
+						t.Fatal(err)
+					}
+					pass(time.Minute)
+					var got gossip.NodeDescriptor
+					if err := b.GetInfoProto(key, &got); err != nil || !proto.Equal(&got, &want) {
+						t.Errorf("the peer holds %v, %v, want %v", &got, err, &want)
+					}
+				}
+			})
+		})
+	}
 }

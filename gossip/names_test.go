@@ -248,7 +248,7 @@ func TestHostileNames(t *testing.T) {
 			}))
 
 			desc := nodetest.Descriptor(2, "n2")
-			desc.Name = name
+			desc.Name, desc.Forgets = name, true // the node publishes a complete descriptor without checking it
 			value, err := desc.MarshalVT()
 			if err != nil {
 				t.Fatal(err)
