@@ -26,7 +26,7 @@ func TestNewReportsAllProblems(t *testing.T) {
 		Limits: gossip.Limits{Key: -1, Value: 1 << 20, Frame: 1 << 20, Infos: -2, Origins: -3,
 			Commands: -4, CommandBytes: 1},
 		Timers: gossip.Timers{
-			Ping: -1, Advert: -1, Graft: -1, Pace: -1, Resolve: -1, MaxTTL: -1, TombstoneTTL: -2, MaxSkew: -1,
+			Ping: -1, Advert: -1, Graft: -1, Pace: -1, Resolve: -1, TombstoneTTL: -2, MaxSkew: -1,
 			Sentinel: -1, ClusterID: -1, Dial: -1, Shutdown: -1,
 		},
 	})
@@ -38,7 +38,7 @@ func TestNewReportsAllProblems(t *testing.T) {
 		"Limits.Key", "Limits.Frame", "Limits.Infos", "Limits.Origins", "Limits.Commands:",
 		"Limits.CommandBytes",
 		"Timers.Ping", "Timers.Advert", "Timers.Graft", "Timers.Pace", "Timers.Resolve",
-		"Timers.MaxTTL", "Timers.TombstoneTTL", "Timers.MaxSkew",
+		"Timers.TombstoneTTL", "Timers.MaxSkew",
 		"Timers.Sentinel", "Timers.ClusterID", "Timers.Dial", "Timers.Shutdown",
 	} {
 		if !strings.Contains(err.Error(), want) {
@@ -58,30 +58,17 @@ func TestNewRefusesNonUTF8Address(t *testing.T) {
 	}
 }
 
-// TestMaxTTLStillWorks sets the tombstone retention through Timers.TombstoneTTL, through its former name MaxTTL,
-// and through both.
-func TestMaxTTLStillWorks(t *testing.T) {
+func TestTombstoneTTLSetsRetention(t *testing.T) {
 	for _, tt := range []struct {
 		timers gossip.Timers
 		want   int // tombstones left after two hours
-		fails  bool
 	}{
 		{timers: gossip.Timers{}, want: 1},
 		{timers: gossip.Timers{TombstoneTTL: time.Minute}},
-		{timers: gossip.Timers{MaxTTL: time.Minute}},
-		{timers: gossip.Timers{MaxTTL: time.Minute, TombstoneTTL: time.Minute}},
-		{timers: gossip.Timers{MaxTTL: time.Hour, TombstoneTTL: 3 * time.Hour}, fails: true},
-		{timers: gossip.Timers{MaxTTL: -time.Hour}, fails: true},
 	} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			cfg := config(net, 1)
 			cfg.Timers = tt.timers
-			if tt.fails {
-				if _, err := gossip.New(cfg); !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), "TombstoneTTL") {
-					t.Errorf("New with %+v = %v, want ErrConfig for TombstoneTTL", tt.timers, err)
-				}
-				return
-			}
 			g := start(t, cfg)
 			mustAdd(t, g, "k", "v")
 			nodetest.MustDelete(t, g, "k")

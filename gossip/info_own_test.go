@@ -1,8 +1,6 @@
 package gossip_test
 
 import (
-	"errors"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,18 +11,6 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 )
-
-type infoCalls struct{ nodetest.Calls }
-
-// infos records a call of an info callback, as "k=v" for a local write and "k=v by 2" for a write by node 2.
-func (c *infoCalls) infos(key string, info gossip.Info) {
-	text := string(info.Value)
-	if !info.Own {
-		text += fmt.Sprintf(" by %d", info.NodeID)
-	}
-	c.Add(key, []byte(text))
-	clear(info.Value) // it belongs to the callback
-}
 
 // TestOwnInfos checks that Infos, Explain and WaitFor set Info.Own only for local writes.
 func TestOwnInfos(t *testing.T) {
@@ -79,33 +65,6 @@ func TestEventsSayWhoDeleted(t *testing.T) {
 		nodetest.MustDelete(t, b, "k:1")
 		if e, _ := c.next(); nodetest.EventText(e) != "deleted k:1" || e.Info.Own {
 			t.Errorf("event %q with %+v, want a delete of node 2", nodetest.EventText(e), e.Info)
-		}
-	})
-}
-
-func TestInfoCallback(t *testing.T) {
-	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		a, b := start(t, config(net, 1)), start(t, config(net, 2))
-		mustAdd(t, a, "k:1", "v")
-		mustAdd(t, b, "k:2", "v")
-		pass(time.Second)
-		var c infoCalls
-		unregister, err := a.RegisterInfoCallback(gossip.MakePrefixPattern("k"), c.infos)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.Want(t, "k:1=v", "k:2=v by 2")
-		mustAdd(t, b, "k:1", "w")
-		pass(time.Second)
-		c.Want(t, "k:1=w by 2")
-		mustAdd(t, a, "k:2", "w")
-		c.Want(t, "k:2=w")
-		wantInfo(t, a, "k:2", "w")
-		unregister()
-		mustAdd(t, a, "k:2", "x")
-		c.Want(t)
-		if _, err := a.RegisterInfoCallback("k", nil); !errors.Is(err, gossip.ErrConfig) {
-			t.Errorf("RegisterInfoCallback of nil = %v, want ErrConfig", err)
 		}
 	})
 }
@@ -182,15 +141,9 @@ func TestEntriesOfEarlierIncarnationAreNotOwn(t *testing.T) {
 		cfg.Transport = net.Listen("n1")
 		g = start(t, cfg)
 		c := watch(t, t.Context(), g, "^k:", &gossip.WatchOptions{SkipOwn: true})
-		var all infoCalls
-		if _, err := g.RegisterInfoCallback("^k:", all.infos); err != nil {
-			t.Fatal(err)
-		}
 		pass(time.Second)
-		all.Want(t, "k:1=first by 1")
 		c.want(t, "added k:1=first")
 		mustAdd(t, g, "k:1", "second")
-		all.Want(t, "k:1=second")
 		mustAdd(t, other, "k:2", "")
 		c.want(t, "added k:2=") // no event for the local write came first
 	})

@@ -48,11 +48,6 @@ const (
 	// node with the next lowest ID takes over. A node that has resolvers but no links never takes over.
 	KeySentinel = "sentinel"
 
-	// KeyNetworkUptime is a reserved key, under which nodes once kept a counter. Do not use it for other data.
-	//
-	// Deprecated: Nodes no longer write or read it.
-	KeyNetworkUptime = "network-uptime"
-
 	// KeyFirstRangeDescriptor is reserved for the application.
 	KeyFirstRangeDescriptor = "first-range"
 

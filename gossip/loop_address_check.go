@@ -273,7 +273,7 @@ type otherNodeError struct{ peer Peer }
 func (e otherNodeError) Error() string { return fmt.Sprint("it leads to another node, ", e.peer) }
 
 // probe dials addr, the address of node, in the background. It calls done on the loop, with nil if the process with the given
-// instance has responded. Its Hello is an anonymous probe, which nodes of every release and cluster refuse without side effects.
+// instance has responded. Its Hello is an anonymous probe, which nodes of every cluster refuse without side effects.
 func (c *addressCheck) probe(node NodeID, addr transport.Addr, instance uint64, done func(error)) {
 	hello := wire.AppendHello(nil, 0, wire.Addr{}, &wire.Hello{
 		MinVersion:  1,

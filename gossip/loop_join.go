@@ -203,7 +203,9 @@ func (s *isolation) update() {
 }
 
 // isLong reports whether the node has been isolated for as long as firstWarning.
-func (s *isolation) isLong() bool { return s.since != 0 && s.now().Mono-s.since >= int64(firstWarning) }
+func (s *isolation) isLong() bool {
+	return s.since != 0 && s.now().Mono-s.since >= int64(firstWarning)
+}
 
 func (s *isolation) duration() []any {
 	return []any{"after", time.Duration(s.now().Mono - s.since).Round(time.Millisecond)}

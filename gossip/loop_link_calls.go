@@ -39,7 +39,7 @@ func (c callLoop) LinkTo(id uint64) (callport.GossipLink, bool) {
 	if k == nil {
 		return callport.GossipLink{}, false
 	}
-	return callport.GossipLink{Router: k, Node: uint64(k.node), Dialed: k.dialed, Addr: k.addr, Names: k.names, Caps: k.caps}, true
+	return callport.GossipLink{Router: k, Node: uint64(k.node), Dialed: k.dialed, Addr: k.addr, Names: k.names}, true
 }
 
 func (c callLoop) Peers() (ids []uint64) {
@@ -51,7 +51,7 @@ func (c callLoop) Peers() (ids []uint64) {
 	return ids
 }
 
-func (c callLoop) IsCutOff(since int64) bool {
+func (c callLoop) AllLinksSilent(since int64) bool {
 	for _, k := range c.links.open {
 		if k.heardAt > since && k.openedAt <= since {
 			return false

@@ -21,7 +21,6 @@ import (
 var callErrors = &callport.Errors{
 	Barred:       ErrBarred,
 	Corrupt:      ErrCorrupt,
-	DialOnly:     ErrDialOnly,
 	Limit:        ErrLimit,
 	NoHello:      errNoHello,
 	OtherCluster: ErrOtherCluster,

@@ -44,7 +44,7 @@ func (g *Gossip) abandon() {
 
 // halt releases what the node holds after the goroutine of Run has ended early, as it does if the Clock is a mock that gets an
 // unexpected call. The state of l, which may be nil, can be inconsistent, so halt persists nothing. It runs on a new goroutine,
-// and uses real time. It is a function to shorten the build of importers; see package syncmap.
+// and uses real time.
 func halt(g *Gossip, l *loop) {
 	defer g.markDone()
 	g.markStopped()

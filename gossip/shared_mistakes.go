@@ -81,7 +81,6 @@ func (g *Gossip) warnAboutMistakes(c *Config) {
 		{"Timers.Pace", t.Pace, time.Microsecond},
 		{"Timers.Resolve", t.Resolve, 100 * time.Microsecond},
 		{"Timers.TombstoneTTL", t.TombstoneTTL, time.Millisecond},
-		{"Timers.MaxTTL", t.MaxTTL, time.Millisecond},
 		{"Timers.MaxSkew", t.MaxSkew, 100 * time.Microsecond},
 		{"Timers.Sentinel", t.Sentinel, time.Millisecond},
 		{"Timers.ClusterID", t.ClusterID, time.Millisecond},

@@ -98,7 +98,6 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 
 // publishStamps copies the clock state that the method stamps.next needs out of the core c. It is called after each step
 // of the core, with the changes that the step produced.
-// It is a function to shorten the build of importers; see package syncmap.
 func publishStamps(s *stamps, q *commands, c *core.Core, changes []core.Change, wall int64) {
 	newest, correction := c.NewestStamp()
 	fell := newest < s.newest.Load() || correction < s.correction.Load() || s.wall-wall > jobs.ClockJump

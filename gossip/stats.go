@@ -27,11 +27,6 @@ type Stats struct {
 	// value that exceeds [Limits.Value] or [KeyOptions.MaxSize].
 	WritesLimited uint64
 
-	// InfosOutdated is always 0.
-	//
-	// Deprecated: Nodes no longer drop entries that their peers are missing.
-	InfosOutdated uint64
-
 	// TombstonesEvicted counts the tombstones that this node evicted before the end of their retention period,
 	// because of [Limits.Tombstones], [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions
 	// can bring the key back. The tombstones of ephemeral and announced entries are not counted, because those

@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
-	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/rollcall"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -23,17 +20,9 @@ import (
 // A link sends only the latest record of a key. A member that is missing the tombstone when it is overridden therefore keeps the
 // old value, and spreads it again. So a repair makes three roll calls: a trial, one for the tombstone, and one for the value.
 
-// The following durations are in ping intervals.
-const (
-	// If some members cannot answer a roll call, the value is written no earlier than blindPings after the deletion, which
-	// covers the loss of a link. It is also written no earlier than persistPings after the roll call, because the peers of
-	// those members only report what they have in memory.
-	blindPings   = 5
-	persistPings = 3
-
-	// failedPings is how long a repair waits for a member that has failed during the call, and may only be paused.
-	failedPings = 30
-)
+// failedPings is for how many ping intervals a repair waits for a member that has failed during the call, and may only be
+// paused.
+const failedPings = 30
 
 // maxRepairWrites bounds how often a repair writes the value, because each concurrent repair can delete the key once more.
 const maxRepairWrites = 16
@@ -164,20 +153,11 @@ func (r *repair) checkTime(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if old := slices.DeleteFunc(slices.Clone(c.Unknown), g.appliesRepairs); len(old) > 0 {
-			return fmt.Errorf("%w: release 3 or earlier runs on %s, which would keep the key deleted", ErrTooFewPeers, g.listMembers(old))
-		}
 
 		// Two roll calls remain, and each may have to wait for one that is in progress.
-		ping := g.cfg.Timers.Ping
 		took := time.Duration(c.Took)
-		least := ping / 10
-		need := 4 * took
-		if len(c.Unknown) > 0 {
-			least += blindPings * ping
-			need = max(2*took, need-(blindPings-persistPings)*ping)
-		}
-		need += least
+		least := g.cfg.Timers.Ping / 10
+		need := least + 4*took
 
 		if err := g.checkAge(r.opts.Version.Add(-need), r.opts.TTL); err != nil {
 			return fmt.Errorf("%w: the value would expire during the repair, which needs about %v", ErrExpired, need.Round(time.Millisecond))
@@ -187,9 +167,6 @@ func (r *repair) checkTime(ctx context.Context) error {
 		switch left := deadline.Left; {
 		case !deadline.IsSet || left >= need:
 			return nil
-		case left < least+took && len(c.Unknown) > 0:
-			return fmt.Errorf("%w: the repair needs about %v, because an earlier release keeps %s from confirming it",
-				context.DeadlineExceeded, need.Round(time.Millisecond), g.listMembers(c.Unknown))
 		case left < least+took && len(c.Awaited) > 0:
 			return fmt.Errorf("%w: the repair needs about %v, and the slowest to confirm was %s",
 				context.DeadlineExceeded, need.Round(time.Millisecond), g.listMembers(c.Awaited))
@@ -199,41 +176,16 @@ func (r *repair) checkTime(ctx context.Context) error {
 	}
 }
 
-// appliesRepairs reports whether a member lets a value override a tombstone with a later timestamp. Release 4 began to do so, and
-// to list its capabilities.
-func (g *Gossip) appliesRepairs(id uint64) bool {
-	d := g.liveness.Descriptor(id)
-	return d == nil || d.GetCapabilities() != 0
-}
-
 // awaitDeletion waits until all members have the current record of the key, and returns that record. It is normally a tombstone.
 func (r *repair) awaitDeletion(ctx context.Context) (*core.Record, error) {
-	g := r.g
-	began := g.now().Mono
-
 	c, err := r.call(ctx, forDeletion)
 	switch {
 	case err != nil:
 		return nil, err
 	case c.before == nil || c.after == nil:
 		return nil, errRepairEvicted
-	case len(c.Unknown) == 0:
-		return c.before, nil
 	}
-
-	g.report(nodelog.Event{
-		Level: slog.LevelWarn,
-		Text:  "repair cannot be confirmed by all members",
-		Key:   r.key,
-		Args: []any{
-			"count", len(c.Unknown),
-			"nodes", c.Unknown[:min(len(c.Unknown), maxLoggedNodes)],
-			"hint", "some members run an earlier release; if the timestamp in the future returns, repeat the repair",
-		},
-	})
-
-	ping := g.cfg.Timers.Ping
-	return c.before, g.pause(ctx, max(persistPings*ping, blindPings*ping-time.Duration(g.now().Mono-began)))
+	return c.before, nil
 }
 
 // A callPurpose says what a roll call of a repair is about.

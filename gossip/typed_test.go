@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -88,20 +89,20 @@ func TestKeyReturnsDecodeError(t *testing.T) {
 			{val: "{"},
 			{val: `{"Name":"` + strings.Repeat("x", 30) + `"}`, want: gossip.ErrTooLarge},
 		} {
-			mustAdd(t, a, "load", tt.val)
+			mustAdd(t, a, "load:1", tt.val)
 			pass(time.Second)
-			_, err := key.Value(b) // unlike Read, it names the writer
+			err := maps.Collect(key.ReadFamily(b))["1"].Err
 			var bad *gossip.DecodeError
-			if !errors.As(err, &bad) || bad.Key != "load" || bad.NodeID != 1 || tt.want != nil &&
+			if !errors.As(err, &bad) || bad.Key != "load:1" || bad.NodeID != 1 || tt.want != nil &&
 				!errors.Is(err, tt.want) {
-				t.Errorf("Value of %q = %v, want a DecodeError of load and node 1 that wraps %v",
+				t.Errorf("ReadFamily with %q = %v, want a DecodeError of load and node 1 that wraps %v",
 					tt.val, err, tt.want)
 			}
-			if err != nil && (!strings.Contains(err.Error(), `"load"`) ||
+			if err != nil && (!strings.Contains(err.Error(), `"load:1"`) ||
 				!strings.Contains(err.Error(), "node 1")) {
 				t.Errorf("error %q does not name both key and node", err)
 			}
-			wantInfo(t, b, "load", tt.val)
+			wantInfo(t, b, "load:1", tt.val)
 		}
 	})
 }
@@ -142,12 +143,11 @@ func TestKeyErrors(t *testing.T) {
 			if tt.want != gossip.ErrConfig && tt.want != gossip.ErrBadKey {
 				continue
 			}
-			_, valueErr := tt.key.Value(g) // unlike Read, it validates the name
 			_, waitErr := tt.key.WaitFor(t.Context(), g, nil)
 			_, watchErr := tt.key.Follow(t.Context(), g, nil)
 			_, familyErr := tt.key.FollowFamily(t.Context(), g, nil)
 			for use, err := range map[string]error{
-				"Value": valueErr, "WaitFor": waitErr, "Follow": watchErr, "FollowFamily": familyErr,
+				"WaitFor": waitErr, "Follow": watchErr, "FollowFamily": familyErr,
 				"Remove": tt.key.Remove(t.Context(), g, nodetest.NoWait),
 			} {
 				if !errors.Is(err, tt.want) {

@@ -407,7 +407,7 @@ func TestViewOfOwnedEntries(t *testing.T) {
 
 		crashes, crash := startStop(t, config(net, 5))
 		pass(time.Second)
-		if err := key.For("port 1").Set(crashes, instance{Addr: "x"}); err != nil {
+		if err := key.For("port 1").Put(t.Context(), crashes, instance{Addr: "x"}, &gossip.WriteOptions{NoWait: true}); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)
@@ -418,12 +418,12 @@ func TestViewOfOwnedEntries(t *testing.T) {
 		again := start(t, config(net, 5))
 		pass(time.Second)
 		want("when node 5 has started again", "1=x 2=x 4=x")
-		if err := key.For("port 2").Set(again, instance{Addr: "x"}); err != nil {
+		if err := key.For("port 2").Put(t.Context(), again, instance{Addr: "x"}, &gossip.WriteOptions{NoWait: true}); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Minute)
 		want("when it has another address", "1=x 2=x 4=x port 2=x")
-		if err := key.For("port 1").Set(again, instance{Addr: "x"}); err != nil { // the same bytes
+		if err := key.For("port 1").Put(t.Context(), again, instance{Addr: "x"}, &gossip.WriteOptions{NoWait: true}); err != nil { // the same bytes
 			t.Fatal(err)
 		}
 		pass(time.Minute)

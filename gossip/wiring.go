@@ -314,11 +314,11 @@ func (l *loop) newFinder() *seeds.Finder {
 		Found: func(names []string, others []wire.Addr, isKnown bool) bool {
 			return l.store.Peers.NoteSeeds(names, others, isKnown)
 		},
-		Ask:        l.askPlugin,
-		IsStranded: l.isolation.isLong,
-		Requested:  l.joinCalls.withServerName,
-		Changed:    l.publishStatus,
-		Step:       l.step,
+		Ask:            l.askPlugin,
+		IsLongIsolated: l.isolation.isLong,
+		Requested:      l.joinCalls.withServerName,
+		Changed:        l.publishStatus,
+		Step:           l.step,
 	}, l.cfg.Resolvers)
 }
 

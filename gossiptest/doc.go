@@ -48,8 +48,7 @@
 //   - [sim] simulates the gossip protocol alone, without applications or goroutines, for clusters of thousands of
 //     nodes. Its Swarm type is unrelated to [Sim], which is one run of your test.
 //
-// [NewNetwork] returns a network of package memnet. The names that stand for those of package conformance, such as
-// [TestStore], are deprecated.
+// [NewNetwork] returns a network of package memnet.
 package gossiptest
 
 import "time"

@@ -119,7 +119,7 @@ func (r *runner) replaySaved() bool {
 
 // failedWith reports whether the run's first failure matches the given line, which is the message stored in a saved
 // failure. The comparison ignores numbers and directory names; assertion libraries may begin a message with the
-// path of the test file. An empty line matches any failure, because earlier releases saved an empty line for a
+// path of the test file. An empty line matches any failure, because a saved file may have an empty line for a
 // message that began with a newline.
 func (o outcome) failedWith(line string) bool {
 	known := func(text string) string { return filepath.Base(withoutNumbers(text)) }

@@ -140,7 +140,7 @@ func TestSavedFailureThatChanged(t *testing.T) {
 }
 
 // TestSavedFailureElsewhere checks that a saved failure still matches when the test is in another directory, and
-// when the file was saved by an earlier release.
+// when the file has no line that identifies the failure.
 func TestSavedFailureElsewhere(t *testing.T) {
 	o := outcome{evidence: evidence{failures: []failure{{message: message{text: "\n\tError Trace:\t/ci/shop/orders_test.go:12\n"}}}}}
 	for line, want := range map[string]bool{

@@ -6,8 +6,7 @@ import (
 	"reflect"
 	"runtime"
 	"strings"
-
-	"github.com/grapevine-go/grapevine/internal/syncmap"
+	"sync"
 )
 
 // Helper marks the calling function as a test helper, like testing.T.Helper. The file and line of a failure are
@@ -20,7 +19,7 @@ func (s *Sim) Helper() {
 }
 
 // A helperSet holds the functions that have called Sim.Helper. It is safe for concurrent use.
-type helperSet struct{ names syncmap.Map }
+type helperSet struct{ names sync.Map }
 
 // caller returns the place from which the test called this package, as in "orders_test.go:12: ". It returns "" if
 // the goroutine is not running any code of the test.

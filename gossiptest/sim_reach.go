@@ -36,7 +36,7 @@ func (s *Sim) unreachedFaults(used []simhost.Usage) (list []warning) {
 	for _, k := range fault.Kinds() {
 		isKind := func(f fault.Fault) bool { return f.Kind == k }
 		isAsked := slices.ContainsFunc(asked, isKind)
-		// Strict tests that were written for a release without these warnings must still pass.
+		// A binding warning fails a strict test.
 		isBinding := slices.ContainsFunc(s.coverage.chosen, isKind) && (machines || k == fault.PowerLoss)
 		switch {
 		case !isAsked && (slices.Contains(realisticKinds(), k) || !slices.ContainsFunc(s.schedule, isKind)):

@@ -53,8 +53,6 @@ func counters(s gossip.Stats) []counter {
 		{"BytesReceived", s.BytesReceived, "total size of the frames received", false},
 		{"Callbacks", s.Callbacks, "calls to application callbacks", false},
 		{"CallbacksCoalesced", s.CallbacksCoalesced, "updates superseded before a callback saw them: a high count indicates a slow callback", false},
-		//lint:ignore SA1019 The page shows every field of Stats.
-		{"InfosOutdated", s.InfosOutdated, "deprecated; always 0", false},
 	}
 }
 

@@ -128,9 +128,7 @@ func TestBadInputIsNotLimited(t *testing.T) {
 		small := gossip.NewKey("small", gossip.JSON[string](), &gossip.KeyOptions{MaxSize: 10})
 		errOf := func(_ func(), err error) error { return err }
 		for name, write := range map[string]func() error{
-			"MaxSize in Put": func() error { return small.Put(ctx, g, long, nil) },
-			//lint:ignore SA1019 Programs still use it.
-			"MaxSize in Set":      func() error { return small.Set(g, long) },
+			"MaxSize in Put":      func() error { return small.Put(ctx, g, long, nil) },
 			"MaxSize in Announce": func() error { return errOf(small.Announce(ctx, g, long)) },
 			"value":               func() error { return g.Put(ctx, "k", []byte(long), nil) },
 			"value with NoWait":   func() error { return g.Put(ctx, "k", []byte(long), &gossip.WriteOptions{NoWait: true}) },

@@ -34,12 +34,6 @@ groups:
           (max by (cluster, namespace, statefulset) (kube_statefulset_replicas)
           or max by (cluster, namespace, deployment) (kube_deployment_spec_replicas)))
 
-      # The size of the cluster, recorded only while no member has failed.
-      - record: grapevine:members_intact
-        expr: >-
-          max by (cluster, namespace, job) (max_over_time(grapevine_members{state="alive"}[5m]))
-          and max by (cluster, namespace, job) (grapevine_member_failed_seconds) == 0
-
       - alert: GrapevinePartitioned
         expr: grapevine_partitioned == 1
         for: 1m
@@ -202,12 +196,7 @@ groups:
             partitions, and restore connectivity between them.
 
       - alert: GrapevineMemberFailed
-        expr: >- # older nodes do not identify replaced members, so check whether their cluster has regained its size
-          max by (cluster, namespace, job) (grapevine_member_unreplaced_seconds and grapevine_ready == 1) > 600
-          or max by (cluster, namespace, job) (grapevine_member_failed_seconds > 600 and grapevine_ready == 1
-          unless grapevine_member_unreplaced_seconds
-          unless ignoring (state) grapevine_members{state="alive"}
-          >= on (cluster, namespace, job) group_left () last_over_time(grapevine:members_intact[1d]))
+        expr: max by (cluster, namespace, job) (grapevine_member_unreplaced_seconds and grapevine_ready == 1) > 600
         labels:
           severity: warning
         annotations:

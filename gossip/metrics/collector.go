@@ -231,8 +231,6 @@ func counters(s gossip.Stats) []single[uint64] {
 		{"infos_refused_total", "Local or remote entries that this node rejected.", s.InfosRefused},
 		{"grafts_total", "Requests for entries that a peer advertised but that did not arrive in time.", s.Grafts},
 		{"infos_expired_total", "Entries that reached the end of their TTL on this node.", s.InfosExpired},
-		//lint:ignore SA1019 Released metrics are never removed.
-		{"infos_outdated_total", "Deprecated: always 0. Nodes no longer drop entries that their peers are missing.", s.InfosOutdated},
 		{"tombstones_evicted_total", "Tombstones evicted before the end of their retention period.", s.TombstonesEvicted},
 		{"withdrawals_evicted_total", "Tombstones of withdrawn announcements that were evicted early, " +
 			"which is routine if many users log out.", s.WithdrawalsEvicted},

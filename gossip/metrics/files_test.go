@@ -37,8 +37,8 @@ func TestNames(t *testing.T) {
 		if file == reference { // the reference leaves some metrics to the package comment
 			text = append(text, packageComment(t)...)
 		}
-		plain := strings.ReplaceAll(string(text), `\"`, `"`)             // undo JSON escaping
-		named := map[string]bool{"grapevine_infos_outdated_total": true} // deprecated, so only docs/upgrading.md lists it
+		plain := strings.ReplaceAll(string(text), `\"`, `"`) // undo JSON escaping
+		named := map[string]bool{}
 		for _, name := range metricName.FindAllString(plain, -1) {
 			named[name] = true
 			if !exists[name] {

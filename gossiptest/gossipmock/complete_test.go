@@ -2,7 +2,6 @@ package gossipmock_test
 
 import (
 	"reflect"
-	"slices"
 	"testing"
 
 	"github.com/grapevine-go/grapevine"
@@ -27,12 +26,8 @@ var (
 func TestMocksAreComplete(t *testing.T) {
 	for _, tt := range []struct {
 		real, mock any
-		deprecated []string
 	}{
-		{
-			real: new(grapevine.Node), mock: new(gossipmock.MockNode),
-			deprecated: []string{"AddInfoAt", "DeleteInfo", "DeleteInfoAt", "RegisterInfoCallback", "Tally"},
-		},
+		{real: new(grapevine.Node), mock: new(gossipmock.MockNode)},
 		{real: new(gossip.View[int]), mock: new(gossipmock.MockView[int])},
 		{real: new(presence.Roster[int]), mock: new(gossipmock.MockRoster[int])},
 		{real: new(members.View), mock: new(gossipmock.MockMemberView)},
@@ -42,7 +37,7 @@ func TestMocksAreComplete(t *testing.T) {
 		real := reflect.TypeOf(tt.real)
 		for i := range real.NumMethod() {
 			name := real.Method(i).Name
-			if _, ok := reflect.TypeOf(tt.mock).MethodByName(name); !ok && !slices.Contains(tt.deprecated, name) {
+			if _, ok := reflect.TypeOf(tt.mock).MethodByName(name); !ok {
 				t.Errorf("%T lacks the method %s of %v: add it to internal/testutil/mocked, and run .ci/generate", tt.mock, name, real)
 			}
 		}

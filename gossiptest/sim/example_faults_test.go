@@ -39,7 +39,7 @@ func Example_faults() {
 
 // This example observes every step to find the first node that receives an entry, and that node's parent in the
 // broadcast tree.
-func ExampleSim_Observe() {
+func ExampleSwarm_Observe() {
 	s := sim.New(sim.Options{Nodes: 10, Seed: 1})
 	s.StartAll(0)
 	s.RunFor(time.Second)

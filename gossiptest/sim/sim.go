@@ -31,12 +31,6 @@ type Swarm struct {
 	err   error
 }
 
-// Sim is the former name of Swarm.
-//
-// Deprecated: Use Swarm. The name Sim is easily confused with gossiptest.Sim, which runs an application on a few
-// simulated hosts.
-type Sim = Swarm
-
 // machine is the part of [core.Core] that a Swarm drives.
 type machine interface {
 	Step(now core.Now, in core.Input) *core.Outputs

@@ -59,7 +59,7 @@ func (c *Core) writeCommand(cmd *Command, reply *Reply) Problem {
 		return Left
 	case c.trees.self == nil:
 		return NoNodeID
-	case (cmd.Op == OpAdd || c.store.KeepsAll()) && ks == nil && !c.mayAddKey(cmd):
+	case cmd.Op == OpAdd && ks == nil && !c.mayAddKey(cmd):
 		return LimitReached
 	case cmd.Key == syskeys.ClusterID && cmd.Op == OpAdd && !c.sameCluster(cmd.Value):
 		return OtherCluster

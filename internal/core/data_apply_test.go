@@ -42,14 +42,11 @@ func randomInfos(rng *rand.Rand, n int) []part {
 
 // contents describes all of c's records. If withHold is true, it includes the time until which each key rejects
 // older writes.
-func contents(c *core.Core, withHold bool) []string {
+func contents(c *core.Core) []string {
 	var all []string
 	for _, k := range c.Keys() {
 		r := c.Record(k)
 		all = append(all, fmt.Sprint(show(r), " of life ", r.Incarnation, ", logical ", r.Stamp().Logical, ", until ", r.Expires()))
-		if withHold {
-			all = append(all, fmt.Sprint("held until ", c.RejectOlderUntil(k)))
-		}
 	}
 	return all
 }
@@ -62,10 +59,6 @@ func TestMergeIgnoresOrder(t *testing.T) {
 		var want []string
 		for order := range 10 {
 			w, p := nodeWithPeer(t, nil)
-			isMixed := seed%2 == 0 // RejectOlderUntil only affects garbage collection in a cluster with earlier releases
-			if isMixed {
-				p.send(frame(info(core.Origin{Node: 30, Incarnation: 100}, 1, "node:30", legacyDescriptor(30), 1, 0)))
-			}
 			for _, i := range rng.Perm(len(infos)) {
 				p.send(frame(infos[i]))
 				for rng.IntN(3) == 0 {
@@ -75,7 +68,7 @@ func TestMergeIgnoresOrder(t *testing.T) {
 			for _, in := range infos {
 				p.send(frame(in))
 			}
-			got := contents(w.nodes[1].core, isMixed)
+			got := contents(w.nodes[1].core)
 			if order == 0 {
 				want = got
 			}

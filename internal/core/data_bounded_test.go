@@ -66,20 +66,6 @@ func TestRetentionOfBoundedTombstones(t *testing.T) {
 		{"another's has aged on its way", func(w *world, p *peer) {
 			p.send(frame(boundedTombstone(a, 1, "k", 1, ttl, 5*second)))
 		}, ttl + grace - 5*second},
-		{"a member runs an earlier release", func(w *world, p *peer) {
-			p.send(firstDescriptor(core.Origin{Node: 30, Incarnation: 1}))
-			session(w, ttl)
-		}, full},
-		{"a member with an earlier release joins", func(w *world, p *peer) {
-			session(w, ttl)
-			p.send(firstDescriptor(core.Origin{Node: 30, Incarnation: 1}))
-		}, day},
-		{"the member with an earlier release has left", func(w *world, p *peer) {
-			o := core.Origin{Node: 30, Incarnation: 1}
-			p.send(firstDescriptor(o))
-			p.send(frame(tombstone(o, 2, "node:30", 2, day), claim(o, 1, 2)))
-			session(w, ttl)
-		}, ttl + grace},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w, p := nodeWithPeer(t, nil)
@@ -110,7 +96,7 @@ func TestBoundedTombstoneOutlastsLateCopy(t *testing.T) {
 	}
 }
 
-// A peer that runs an earlier release, and is not a member, retains a bounded tombstone for the whole period. The node must
+// A peer retains a bounded tombstone beyond its deadline. The node must
 // list the origin in its version vector, or the peer would send the tombstone after every exchange.
 func TestOverdueBoundedTombstoneIsNotFetchedAgain(t *testing.T) {
 	w := newWorld(1, nil)

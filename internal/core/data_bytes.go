@@ -15,8 +15,8 @@ import (
 //   - A writer does not know what others are writing concurrently, so a node accepts a margin above its limit from
 //     its peers. To stay within the margin, a writer bounds the growth that its peers have not confirmed to its
 //     share of the margin, which is called its window.
-//   - A node can still run out of room, for example when a partition heals or a writer runs an earlier release. It
-//     then forwards the entries that do not fit, reports that it is incomplete, and fetches them later; see overflow.
+//   - A node can still run out of room, for example when a partition heals. It then forwards
+//     the entries that do not fit, reports that it is incomplete, and fetches them later; see overflow.
 
 // margin returns how many bytes a node accepts from its peers above the given limit.
 func margin(limit int64) int64 { return limit / marginParts }
@@ -228,8 +228,7 @@ func (b *byteLimit) due() {
 			b.round = confirmation{
 				target: wire.Mark{NodeID: self.ID.Node, Incarnation: self.ID.Incarnation, Seq: self.Covered},
 				bytes:  b.unconfirmed,
-				// A peer that is behind a full node confirms nothing, and a full peer of an earlier release does
-				// not say that it is full. Either may slow this node down, but must not stop it.
+				// A peer that is behind a full node confirms nothing. It may slow this node down, but must not stop it.
 				until: b.now.Mono + silentPings*b.cfg.Timers.Ping,
 			}
 		}

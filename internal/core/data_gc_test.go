@@ -126,8 +126,7 @@ func TestTTLDoesNotGrowAlongHops(t *testing.T) {
 }
 
 // An expired record is retained for TombstoneTTL, and a tombstone for 30 times as long. A record that replaced a
-// longer-lived entry is retained until that entry would have expired, up to the same limit. While any member runs
-// release 1 or 2, a record is retained for as long as an older write of its key may be live anywhere.
+// longer-lived entry is retained until that entry would have expired, up to the same limit.
 func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 	const maxTTL = 24 * hour
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
@@ -135,62 +134,58 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 		name string
 		play func(w *world, p *peer)
 		kept int64 // expected retention, measured from the start of play
-		want int64 // expected retention if a member runs an earlier release, or -1 for forever
 	}{
-		{"an own write expires", func(w *world, p *peer) { w.add(1, "k", "v", second) }, second + maxTTL, second + maxTTL},
-		{"another's write expires", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, second))) }, second + maxTTL, second + maxTTL},
-		{"it had expired before it came", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, hour))) }, 2*second - hour + maxTTL, 2*second - hour + maxTTL},
-		{"deleted", func(w *world, p *peer) { w.add(1, "k", "v", second); w.remove(1, "k") }, 30 * maxTTL, maxTTL},
+		{"an own write expires", func(w *world, p *peer) { w.add(1, "k", "v", second) }, second + maxTTL},
+		{"another's write expires", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, second))) }, second + maxTTL},
+		{"it had expired before it came", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, hour))) }, 2*second - hour + maxTTL},
+		{"deleted", func(w *world, p *peer) { w.add(1, "k", "v", second); w.remove(1, "k") }, 30 * maxTTL},
 		{"deleted, the write would have lived longer", func(w *world, p *peer) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.remove(1, "k")
-		}, 30 * maxTTL, 3 * maxTTL},
+		}, 30 * maxTTL},
 		{"deleted, the write would have lived forever", func(w *world, p *peer) {
 			w.add(1, "k", "v", 0)
 			w.remove(1, "k")
-		}, 30 * maxTTL, -1},
+		}, 30 * maxTTL},
 		{"replaced by a shorter one", func(w *world, p *peer) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.add(1, "k", "w", second)
-		}, 3 * maxTTL, 3 * maxTTL},
+		}, 3 * maxTTL},
 		{"replaced by a shorter one, twice", func(w *world, p *peer) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.add(1, "k", "w", 2*second)
 			w.add(1, "k", "x", second)
-		}, 3 * maxTTL, 3 * maxTTL},
+		}, 3 * maxTTL},
 		{"replaced by a shorter one, once forever", func(w *world, p *peer) {
 			w.add(1, "k", "v", 0)
 			w.add(1, "k", "w", second)
-		}, second + 30*maxTTL, -1},
+		}, second + 30*maxTTL},
 		{"another's is replaced by another's", func(w *world, p *peer) {
 			p.send(frame(info(a, 1, "k", "v", 1, 3*maxTTL)))
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
-		}, 3 * maxTTL, 3 * maxTTL},
+		}, 3 * maxTTL},
 		{"the older one comes later", func(w *world, p *peer) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
 			p.send(frame(info(a, 1, "k", "v", 1, 3*maxTTL)))
-		}, 3 * maxTTL, 3 * maxTTL},
+		}, 3 * maxTTL},
 		{"the older one comes when the newer is an expired record", func(w *world, p *peer) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
 			w.now += second
 			w.do(1, core.Input{Kind: core.InDeadline})
 			p.send(frame(info(a, 1, "k", "v", 1, 3*maxTTL)))
-		}, second + 3*maxTTL, second + 3*maxTTL},
+		}, second + 3*maxTTL},
 		{"the writer knows what it replaced", func(w *world, p *peer) {
 			p.send(frame(anyInfo("k", &gossippb.Info{NodeId: 20, Incarnation: 100, Seq: 1, Ttl: second, Keep: 3 * maxTTL,
 				Value: &gossippb.Value{Timestamp: &gossippb.Timestamp{WallTime: epoch}}})))
-		}, 3 * maxTTL, 3 * maxTTL},
+		}, 3 * maxTTL},
 		{"a stand-in says so", func(w *world, p *peer) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
 			p.send(wire.AppendStandin(nil, wire.Standin{Key: "k", NodeID: 20, Incarnation: 100, Seq: 1, Keep: 3 * maxTTL}))
-		}, second + maxTTL, 3 * maxTTL},
-		{"another's tombstone", func(w *world, p *peer) { p.send(frame(tombstone(a, 1, "k", 1, 2*maxTTL))) }, 30 * maxTTL, 2 * maxTTL},
+		}, second + maxTTL},
+		{"another's tombstone", func(w *world, p *peer) { p.send(frame(tombstone(a, 1, "k", 1, 2*maxTTL))) }, 30 * maxTTL},
 	}
-	play := func(t *testing.T, play func(*world, *peer), isMixed bool, want int64) {
+	play := func(t *testing.T, play func(*world, *peer), want int64) {
 		w, p := nodeWithPeer(t, nil)
-		if isMixed {
-			p.send(frame(info(core.Origin{Node: 30, Incarnation: 100}, 1, "node:30", legacyDescriptor(30), 1, 0)))
-		}
 		begin := w.now
 		play(w, p)
 		p.close()
@@ -199,12 +194,6 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 			w.now = begin + d
 			w.do(1, core.Input{Kind: core.InDeadline})
 			return c.Record("k")
-		}
-		if want < 0 {
-			if r := at(1000 * maxTTL); r == nil || r.State == wire.Live {
-				t.Errorf("1000 days later the node holds %s, want an expired record or tombstone", show(r))
-			}
-			return
 		}
 		if r := at(want - 1); r == nil || r.State == wire.Live {
 			t.Errorf("a nanosecond before the end of the retention period, the node holds %s, want an expired record or tombstone", show(r))
@@ -215,8 +204,7 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 		w.wantValid(t)
 	}
 	for _, tt := range tests {
-		t.Run(tt.name, func(t *testing.T) { play(t, tt.play, false, tt.kept) })
-		t.Run(tt.name+", with a member on an earlier release", func(t *testing.T) { play(t, tt.play, true, tt.want) })
+		t.Run(tt.name, func(t *testing.T) { play(t, tt.play, tt.kept) })
 	}
 }
 
@@ -674,8 +662,8 @@ func TestNodeWithLeafReturnsAfterLongPartition(t *testing.T) {
 	}
 }
 
-// A peer sends a value that is older than a two-day-old tombstone. A peer on an earlier release has already
-// collected the tombstone, so its value may be an import and must take effect. An upgraded peer would have given an
+// A peer sends a value that is older than a two-day-old tombstone. A client of protocol version 1
+// sets no horizon, so its value may be an import and must take effect. A node would have given an
 // import a horizon, so its value is stale and must be rejected.
 func TestOldValueAgainstAgedTombstone(t *testing.T) {
 	if testing.Short() {

@@ -11,20 +11,13 @@ import (
 //
 // Their records carry a flag, so that every node can account for them separately. A receiver leaves the reserve out
 // when it checks whether an entry fits. Otherwise the result would depend on the order of arrival, and a joining node
-// could be unable to store entries that its peers hold under the same limit. Release 4 and earlier forward the flag
-// and ignore it, but the reserve is smaller than the margin that they accept from their peers.
+// could be unable to store entries that its peers hold under the same limit.
 
 // reserveOf returns the size of the reserve above a limit on bytes.
 func reserveOf(limit int64) int64 { return limit / reserveParts }
 
-// reservedInfos returns the size of the reserve above Limits.Infos. It is 0 while any member runs release 1 or 2;
-// see env.mayWriteNewKey.
-func (e *env) reservedInfos() int {
-	if e.store.KeepsAll() {
-		return 0
-	}
-	return e.cfg.Limits.Spare / 2
-}
+// reservedInfos returns the size of the reserve above Limits.Infos.
+func (e *env) reservedInfos() int { return e.cfg.Limits.Spare / 2 }
 
 // fitsReserve reports whether a write that may use the reserve is allowed. The arguments are the sizes after the write
 // of all entries, and of the entries that may use the reserve. The second condition holds on a node that bulk data has

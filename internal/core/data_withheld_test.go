@@ -199,7 +199,7 @@ func TestMarkerWinsTieWithStoredEntry(t *testing.T) {
 	}
 }
 
-// A peer of an earlier release cannot be sent a marker, so its range cannot be completed. It keeps asking, and must
+// A client without wire.CapWithheld cannot be sent a marker, so its range cannot be completed. It keeps asking, and must
 // not be sent the other writes again each time.
 func TestPeerWithoutMarkersIsNotSentRangeTwice(t *testing.T) {
 	w, p := nodeWithPeer(t, func(c *core.Config) { setSizes(c, 100, 100) })
@@ -334,7 +334,7 @@ func TestEntryFollowsItsMarker(t *testing.T) {
 	}
 }
 
-// A peer of an earlier release would close the link if it were sent an entry from disk that exceeds the limits. It must
+// A client without wire.CapWithheld would close the link if it were sent an entry from disk that exceeds the limits. It must
 // still get complete ranges of the node's other writes.
 func TestOversizedStoredEntryIsNotSentToPeerWithoutMarkers(t *testing.T) {
 	w, p := nodeWithPeer(t, func(c *core.Config) {

@@ -92,7 +92,7 @@
 //   - Barring a hash collision, two nodes with equal digests have the same high-water marks for the origins that
 //     the digest includes. Equal digests do not prove that the nodes hold the same entries. The entries can differ,
 //     for example if one node has evicted a tombstone that the other never received. The digest reveals such a
-//     difference only for an entry with no TTL or a TTL of more than a day, and not in legacy mode (rules V6 and G8).
+//     difference only for an entry with no TTL or a TTL of more than a day (rules V6 and G8).
 //   - The core sends nothing under an incarnation until the driver has reported that the incarnation is durable.
 //   - No input from a peer makes the core panic, block or use unbounded memory.
 //

@@ -1,6 +1,6 @@
 package core
 
-// A comeback is the time just after the node was cut off (rule O19). The other nodes may be coming back too, so frames may be
+// A comeback is the time just after the node has dialed sparingly (rule O19). The other nodes may be coming back too, so frames may be
 // waiting in the network. The node therefore behaves as if it were running late, until a round trip shows that there is no queue.
 // All times are monotonic.
 type comeback struct {
@@ -9,7 +9,7 @@ type comeback struct {
 	pollAt       int64 // when to ask a peer for the next round trip
 }
 
-// beginComeback must be called when a node that was cut off has established its first link. Nothing else extends the
+// beginComeback must be called when a node that dialed sparingly has established its first link. Nothing else extends the
 // comeback, so no peer can.
 func (e *env) beginComeback() {
 	from := e.now.Mono + queuePings*e.cfg.Timers.Ping

@@ -44,7 +44,7 @@ func TestRequestsThatPileUpDoNotCloseLink(t *testing.T) {
 	}
 }
 
-// A released node closes a link on which 16 responses wait, so a node that catches up must not keep asking while the
+// A peer drops responses once 16 of them wait, so a node that catches up must not keep asking while the
 // response is queued behind data.
 func TestCatchingUpDoesNotRepeatPendingRequests(t *testing.T) {
 	for name, isCaughtUp := range map[string]bool{"catching up": false, "waiting to be ready": true} {

@@ -30,7 +30,7 @@ func isDeparture(rec *Record) bool {
 }
 
 // forcedLogical is the logical counter in the timestamp of a forced deletion. The timestamp carries the mark because
-// every release forwards and stores it unchanged. Other deletions have a counter of 0 or 1. This is rule F12 in
+// every node forwards and stores it unchanged. Other deletions have a counter of 0 or 1. This is rule F12 in
 // gossip/DESIGN.md.
 const forcedLogical = 127
 
@@ -46,10 +46,7 @@ func addressOf(d *gossippb.NodeDescriptor) wire.Addr {
 
 // memberOf returns the overlay's view of the member whose descriptor d is stored in rec.
 func memberOf(rec *Record, d *gossippb.NodeDescriptor, isLost bool) overlay.Member {
-	return overlay.Member{
-		Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, Zone: zoneOf(d), IsLost: isLost,
-		CanBeHub: wire.Caps(d.Capabilities).Has(wire.CapDialOnly), CanBeQuiet: wire.Caps(d.Capabilities).Has(wire.CapQuiet),
-	}
+	return overlay.Member{Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, Zone: zoneOf(d), IsLost: isLost}
 }
 
 // memberChanged updates the overlay's member list if rec, which replaces old, is a descriptor or deletes one.
@@ -65,13 +62,11 @@ func (c *Core) memberChanged(rec, old *Record) {
 			c.overlay.Remove(id)
 			c.dialOnly.remove(id)
 			c.departure.memberDeparts()
-			c.gc.described(id, nil)
 			c.bytes.described(id, memberLimit{}, false)
 			c.bytes.compare(id, nil)
 		}
 		return
 	}
-	c.gc.described(d.NodeId, d)
 	c.bytes.described(d.NodeId, limitOf(rec, d), !c.catchUp.phase.isCaughtUp())
 	c.bytes.compare(d.NodeId, d)
 	if d.NodeId != c.node && d.DialOnly {

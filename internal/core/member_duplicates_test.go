@@ -500,7 +500,7 @@ func (w *world) challenge(t *testing.T, rank, inc uint64) uint64 {
 	return p.recv().Hello.Rank
 }
 
-// An isolated process of release 12 gives up its seniority when it wins a handshake. The response of the loser must not
+// The winner of a handshake may give up its seniority afterward. The response of the loser must not
 // then stop it in a second handshake, even if it counts as new.
 func TestLoserRanksLast(t *testing.T) {
 	w := loneNode()

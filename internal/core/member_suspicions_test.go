@@ -404,24 +404,14 @@ func TestRefusedPeerIsNotSuspected(t *testing.T) {
 	}
 }
 
-// Earlier releases close a link that brings a new key beyond the entry limit. While such a member exists, a node at
-// its limit must not write a new key, not even a tombstone.
-func TestFullNodeRespectsLimitOfEarlierReleases(t *testing.T) {
-	for _, tt := range []struct {
-		descriptor string
-		want       core.Problem
-	}{{descriptor(10), core.OK}, {legacyDescriptor(10), core.LimitReached}} {
-		w := newWorld(1, func(cfg *core.Config) { cfg.Limits.Infos, cfg.Limits.Spare = 10, 5 })
-		w.start(1)
-		w.describe(1)
-		p := w.admitted(t, 10, 1, wire.Chord)
-		o := core.Origin{Node: 10, Incarnation: p.inc}
-		p.send(frame(info(o, 1, "node:10", tt.descriptor, 1, hour), claim(o, 0, 1)))
-		for i := 0; w.add(1, fmt.Sprint("k", i), "v", 0) != core.LimitReached; i++ {
-		}
-		if got := w.command(1, core.Command{Op: core.OpDelete, Key: "elsewhere", Unseen: true}); got != tt.want {
-			t.Errorf("a full node deletes a key that it does not hold: %v, want %v", got, tt.want)
-		}
+func TestFullNodeDeletesUnknownKey(t *testing.T) {
+	w := newWorld(1, func(cfg *core.Config) { cfg.Limits.Infos, cfg.Limits.Spare = 10, 5 })
+	w.start(1)
+	w.describe(1)
+	for i := 0; w.add(1, fmt.Sprint("k", i), "v", 0) != core.LimitReached; i++ {
+	}
+	if got := w.command(1, core.Command{Op: core.OpDelete, Key: "elsewhere", Unseen: true}); got != core.OK {
+		t.Errorf("a full node deletes a key that it does not hold: %v, want %v", got, core.OK)
 	}
 }
 

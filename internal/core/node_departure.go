@@ -114,8 +114,8 @@ func (d *departure) pingIn(l *link, p *wire.Ping) {
 	}
 }
 
-// stays reports whether the peer of l has not begun to stop, as far as this node knows. A peer of release 4 or earlier
-// does not say so in its pings, but deletes its descriptor when it leaves.
+// stays reports whether the peer of l has not begun to stop, as far as this node knows. The deletion of the
+// peer's descriptor may arrive over another link before the ping in which the peer says so.
 func (e *env) stays(l *link) bool {
 	rec := e.store.Record(syskeys.Descriptor(l.Node))
 	hasLeft := rec != nil && rec.State == wire.Tombstone && rec.Node == l.Node && rec.Incarnation == l.hs.inc

@@ -53,7 +53,7 @@ func TestLateIDFollowsKnownIncarnation(t *testing.T) {
 }
 
 // A peer restarts while its old link is still open, and the new link must replace the old one. An old process that
-// sent no rank, as in earlier releases, gets a Bye. A peer with an older incarnation must be refused and told the
+// sent no rank, as a client does, gets a Bye. A peer with an older incarnation must be refused and told the
 // known one.
 func TestNewerIncarnationReplacesLink(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)

@@ -159,7 +159,7 @@ func TestManyOutOfOrderTombstonesAreConfirmed(t *testing.T) {
 	w.run(300 * second)
 	if got := w.nodes[2].core.Tombstones(); got != n-1 || most >= 16 {
 		t.Errorf("the peer has %d tombstones and queued up to %d pings, want %d and fewer than the 16 at which "+
-			"earlier releases close the link", got, most, n-1)
+			"it drops responses", got, most, n-1)
 	}
 	if n := recordsSent(w, 300*second); n > 0 {
 		t.Errorf("the idle nodes sent %d records, want none", n)

@@ -2,8 +2,8 @@
 // *gossip.Gossip. The status page and the metrics use them, so that a program need not run a second list or register
 // each limiter.
 //
-// Package gossip/metrics is a separate module, and its releases must build against later releases of this one. [Of],
-// [Limiters] and the fields of [Limiter] are therefore as permanent as public names.
+// Package gossip/metrics is a separate module that imports this package. A change to [Of], [Limiters] or [Limiter]
+// therefore forces its users to upgrade both modules together, which the changelog must say.
 package nodeview
 
 import (

@@ -36,8 +36,8 @@ const (
 	// writes it.
 	banPrefix = "barred:"
 
-	// uptime is a key that nodes running release 3 of this library (see the CHANGELOG) write. Nodes running later
-	// releases do not write it, but still forward it.
+	// uptime is not written by any node. It is reserved because a store may hold an entry of the protocol under it,
+	// which must not reach the application.
 	uptime = "network-uptime"
 )
 

@@ -2,9 +2,7 @@ package wire
 
 import (
 	"bytes"
-	"compress/flate"
 	"fmt"
-	"io"
 
 	"google.golang.org/protobuf/encoding/protowire"
 )
@@ -15,9 +13,6 @@ import (
 // Unknown fields are skipped, except inside an entry, where they are preserved so that they can be forwarded.
 // Decode checks the limits before it allocates, and allocates memory in proportion to the size of the frame. It
 // does not retain b.
-//
-// Decode also accepts the compressed frames that release 1 sends. lim.Frame then applies both before and after
-// decompression.
 func Decode(b []byte, lim Limits) (*Frame, error) {
 	f := new(Frame)
 	if err := f.Decode(b, lim); err != nil {
@@ -42,10 +37,6 @@ func (f *Frame) decode(b []byte, lim Limits) error {
 		return tooLarge("frame size", len(b), lim.Frame)
 	}
 	size := len(b)
-	b, err := unpack(b, lim.Frame)
-	if err != nil {
-		return err
-	}
 	counts, err := count(b, lim)
 	if err == nil && counts[unpacked] > 0 {
 		b = repack(b)
@@ -105,8 +96,6 @@ func count(b []byte, lim Limits) (counts, error) {
 			if n[number] > 1 {
 				return n, malformed("field %d at byte %d occurs twice", number, r.from)
 			}
-		case framePacked:
-			return n, malformed("compressed frame nested at byte %d", r.from)
 		case frameDelta:
 			if int(r.v) < minEntry {
 				return n, malformed("entry at byte %d is too short: %d bytes", r.from, int(r.v))
@@ -232,42 +221,9 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 	return nil
 }
 
-// MaxPacked is the maximum size of a compressed frame in bytes, both before and after decompression. It protects
-// the receiver from decompression bombs. Only the first release of this library writes compressed frames, which it
-// does for frames with 32 or more entries. Later releases still read them.
-const MaxPacked = 128 << 10
-
-// unpack decompresses the frame b if it consists of the packed field (DEFLATE, RFC 1951). Otherwise it returns b. A
-// frame with a packed field must have no other fields.
-func unpack(b []byte, limit int) ([]byte, error) {
-	r := reader{b: b}
-	if !r.next() || r.tag != framePacked {
-		return b, nil
-	}
-	packed := r.bytes()
-	if r.next() || r.err != nil {
-		return nil, malformed("unexpected field %d after a compressed frame", r.tag>>3)
-	}
-	if len(packed) > MaxPacked { // limit the input too, because even empty DEFLATE blocks cost time
-		return nil, tooLarge("compressed frame size", len(packed), MaxPacked)
-	}
-	limit = min(limit, MaxPacked)
-	in := bytes.NewReader(packed)
-	all, err := io.ReadAll(io.LimitReader(flate.NewReader(in), int64(limit)+1))
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("%w: decompress: %w", ErrMalformed, err)
-	case len(all) > limit:
-		return nil, tooLarge("compressed frame size", len(all), limit)
-	case in.Len() > 0:
-		return nil, malformed("%d trailing bytes in a compressed frame", in.Len())
-	}
-	return all, nil
-}
-
-// LimitsOf returns limits that are high enough to decode the frame b, whether or not it is compressed. It is meant
-// for tools and tests that only observe traffic.
+// LimitsOf returns limits that are high enough to decode the frame b. It is meant for tools and tests
+// that only observe traffic.
 func LimitsOf(b []byte) Limits {
-	n := max(len(b), MaxPacked)
+	n := len(b)
 	return Limits{Frame: n, Key: n, Value: n, Items: n}
 }

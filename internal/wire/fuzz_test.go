@@ -1,9 +1,7 @@
 package wire_test
 
 import (
-	"bytes"
 	"errors"
-	"os"
 	"reflect"
 	"testing"
 	"unsafe"
@@ -25,18 +23,9 @@ func FuzzDecode(f *testing.F) {
 		}
 		f.Add(b)
 	}
-	f.Add(packed(f, deltaOf(5)))
-	released, err := os.ReadFile("testdata/packed.bin")
-	if err != nil {
-		f.Fatal(err)
-	}
-	f.Add(released)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		lim := wire.Limits{Frame: 1 << 16, Key: 64, Value: 256, Items: 100}
 		size := len(b)
-		if bytes.HasPrefix(b, []byte{0xfa, 1}) { // a compressed frame
-			size = lim.Frame
-		}
 		frame, err := wire.Decode(b, lim)
 		if err != nil {
 			if !errors.Is(err, wire.ErrMalformed) && !errors.Is(err, wire.ErrTooLarge) && !errors.Is(err, wire.ErrChecksum) {

@@ -32,7 +32,6 @@ const (
 	frameCursor      = 28<<3 | typeBytes
 	frameIncarnation = 29<<3 | typeVarint // only in a Request
 	framePart        = 30<<3 | typeVarint
-	framePacked      = 31<<3 | typeBytes
 	frameFragment    = 32<<3 | typeBytes
 	frameWithheld    = 33<<3 | typeBytes
 	frameLast        = frameWithheld     // the highest field of a frame, which sizes the type counts

@@ -1,26 +1,19 @@
 package durabilitytest
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
-	"github.com/grapevine-go/grapevine/internal/wire"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // The tests in this file check what the result of a repair promises. They use the default timers.
@@ -143,7 +136,6 @@ func TestRepairWaitsForSlowMember(t *testing.T) {
 		{name: "peer", nodes: 3, keys: 300, bytesPerSecond: 1500},
 		{name: "not a peer", nodes: 12, keys: 200, isDistant: true, bytesPerSecond: 1500},
 		{name: "both dial-only", nodes: 5, keys: 200, options: []option{only(dialingOnly, 3, 4)}, bytesPerSecond: 1000},
-		{name: "earlier release", nodes: 12, keys: 200, options: []option{only(asEarlierRelease, 11)}, bytesPerSecond: 1500},
 		{name: "whole import", nodes: 3, keys: 2000, bytesPerSecond: 12500},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -337,19 +329,6 @@ func TestRepairInterruptedByShutdown(t *testing.T) {
 	})
 }
 
-// Members of an earlier release are the only connection between two current ones.
-func TestRepairThroughEarlierRelease(t *testing.T) {
-	runRepair(t, 4, func(c *cluster) {
-		c.spoil(1)
-		c.wantFailure(c.repair(2, spoiled, "right", 4*time.Second), context.DeadlineExceeded, "earlier release", "is unchanged")
-		c.must(c.repair(2, spoiled, "right", 7*time.Second))
-		if n := c.logs[2].Count("repair cannot be confirmed"); n != 1 {
-			c.Errorf("the log has %d warnings about the repair, want 1:\n%s", n, c.logs[2])
-		}
-		c.wantLasting("right", spoiled)
-	}, only(asEarlierRelease, 0, 1), only(dialingOnly, 2, 3))
-}
-
 // TestRepairUnderFaults has two nodes repair the same keys while the others are slow, pause, restart and join. Each key must end
 // as the results say.
 func TestRepairUnderFaults(t *testing.T) {
@@ -429,66 +408,4 @@ func TestRepairUnderFaults(t *testing.T) {
 			c.Sometimes("both repairs succeed", results[k] == [2]error{})
 		}
 	})
-}
-
-// asEarlierRelease makes a node look like one that predates roll calls: it never receives one, and its descriptor lacks the capability.
-func asEarlierRelease(_ int, cfg *gossip.Config) {
-	cfg.Transport = earlierTransport{cfg.Transport, gossip.MakeNodeIDKey(cfg.NodeID)}
-}
-
-type earlierTransport struct {
-	transport.Transport
-	key string // of the node's descriptor
-}
-
-func (t earlierTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	l, err := t.Transport.Dial(ctx, to)
-	if err != nil {
-		return nil, err
-	}
-	return earlierLink{l, t.key}, nil
-}
-
-func (t earlierTransport) Accept() (transport.Link, error) {
-	l, err := t.Transport.Accept()
-	if err != nil {
-		return nil, err
-	}
-	return earlierLink{l, t.key}, nil
-}
-
-type earlierLink struct {
-	transport.Link
-	key string
-}
-
-func (l earlierLink) Recv() ([]byte, error) {
-	for {
-		frame, err := l.Link.Recv()
-		if route, _ := wire.DecodeRoute(frame); err != nil || route.RollCall == nil {
-			return frame, err
-		}
-	}
-}
-
-func (l earlierLink) Send(frame []byte) error {
-	var r gossippb.Response // a Request has its entries in the same field
-	var d gossippb.NodeDescriptor
-	if proto.Unmarshal(frame, &r) != nil {
-		return l.Link.Send(frame)
-	}
-	v := r.Delta[l.key].GetValue()
-	if len(v.GetRawBytes()) == 0 || proto.Unmarshal(v.RawBytes, &d) != nil {
-		return l.Link.Send(frame)
-	}
-	// Replace the bytes in place, which keeps the order of the entries. The new fields have the lengths of the old ones.
-	encode := func(m proto.Message) []byte {
-		b, _ := proto.Marshal(m)
-		return b
-	}
-	raw := bytes.Replace(v.RawBytes, encode(&gossippb.NodeDescriptor{Capabilities: d.Capabilities}),
-		encode(&gossippb.NodeDescriptor{Capabilities: uint64(wire.AllCaps)}), 1)
-	sum := crc32.ChecksumIEEE(append([]byte(l.key), raw...))
-	frame = bytes.Replace(frame, v.RawBytes, raw, 1)
-	return l.Link.Send(bytes.Replace(frame, encode(&gossippb.Value{Checksum: v.Checksum}), encode(&gossippb.Value{Checksum: &sum}), 1))
 }

@@ -20,10 +20,6 @@ const module = "github.com/grapevine-go/grapevine"
 
 // exempt lists the features that TestEverythingIsReproducible does not use, by reason.
 var exempt = map[string]string{
-	"deprecated, and a wrapper of a feature that is used": `gossip.Gossip.AddInfoAt gossip.Gossip.DeleteInfo gossip.Gossip.DeleteInfoAt
-		gossip.Gossip.RegisterInfoCallback gossip.Gossip.Tally gossip.Tally.Add gossip.Tally.Count gossip.Tally.Key gossip.Key.All
-		gossip.Key.Delete gossip.Key.Set gossip.Key.SetAt gossip.Key.SetWithTTL gossip.Key.Value gossip.Key.Watch
-		gossip.Key.WatchFamily gossip.Timers.MaxTTL`,
 	"grapevine.Start calls or sets it": `gossip.New gossip.Gossip.Run gossip.Config.ClusterID gossip.Config.Transport gossip.Config.Resolvers
 		gossip.Config.NodeID gossip.Config.KeepNodeID gossip.Config.Name gossip.Config.Zone gossip.Config.Clock gossip.Config.Store
 		gossip.Config.KeepInfos gossip.Config.DialOnly gossip.Config.DrainUntilReady gossip.Config.Logger`,

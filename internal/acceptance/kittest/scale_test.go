@@ -1,7 +1,6 @@
 package kittest
 
-// This file has the shapes of large suites. It uses only the API of release 11 and no other file of the package, because
-// .ci/released/kit also builds it against that release.
+// This file has the shapes of large suites.
 
 import (
 	"flag"

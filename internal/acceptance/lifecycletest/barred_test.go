@@ -59,7 +59,7 @@ func TestBannedNodeStaysOut(t *testing.T) {
 	})
 }
 
-// TestBannedNodeIsDisconnected bans a peer that ignores the ban, as earlier releases do. The node must close its
+// TestBannedNodeIsDisconnected bans a peer that ignores the ban. The node must close its
 // link to that peer.
 func TestBannedNodeIsDisconnected(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {

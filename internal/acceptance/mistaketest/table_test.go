@@ -112,7 +112,6 @@ var rows = []row{
 	{name: "gossip.Admission.NodeID", called: "Admission.NodeID", stuck: "waiting for"},
 	{name: "gossip.Callback", called: "callback", stuck: "callback"},
 	{name: "gossip.Gossip.RegisterSystemConfigCallback", called: "callback", stuck: "callback"},
-	{name: "gossip.Gossip.RegisterInfoCallback", called: "callback", stuck: "callback"},
 	{name: "calls.Handler", called: "Handler", stuck: `"echo"`, hasError: true},
 	{name: "calls.Method.Handle", called: "Handler", stuck: `"typed"`, hasError: true},
 

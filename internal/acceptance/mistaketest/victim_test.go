@@ -93,7 +93,7 @@ func (v *victim) setUp(n *grapevine.Node, f *fault) error {
 		Decode: func(b []byte) (string, error) { return string(b), f.at("gossip.Codec.Decode") },
 	}
 	v.key = gossip.NewKey("k", codec, nil)
-	var errs [7]error
+	var errs [6]error
 	v.view, errs[0] = v.key.View(n.Gossip, &gossip.ViewOptions[string]{Version: func(string) time.Time {
 		_ = f.at("gossip.ViewOptions.Version")
 		return time.Now()
@@ -110,8 +110,6 @@ func (v *victim) setUp(n *grapevine.Node, f *fault) error {
 	errs[5] = typed.Handle(n, func(_ context.Context, _ calls.Caller, request []byte) ([]byte, error) {
 		return request, f.at("calls.Method.Handle")
 	})
-	//lint:ignore SA1019 A deprecated callback can make mistakes too.
-	_, errs[6] = n.RegisterInfoCallback("^k:a$", func(string, gossip.Info) { _ = f.at("gossip.Gossip.RegisterInfoCallback") })
 	if err := errors.Join(errs[:]...); err != nil {
 		return err
 	}

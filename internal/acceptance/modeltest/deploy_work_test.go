@@ -237,7 +237,6 @@ func (f *fleet) add(p *pod, n uint64) {
 	f.total += n
 	added := p.added
 	f.outside(func() { p.hits.Add(n) })
-	f.exercise("Gossip.Tally", nil) // a counter writes through a tally
 	f.acknowledge(&fact{by: p, what: fmt.Sprintf("a count of %d", added), count: added})
 }
 

@@ -1,5 +1,3 @@
-//lint:file-ignore SA1019 The deprecated ways to write are still supported, so the plans use them too.
-
 package modeltest
 
 import (
@@ -51,6 +49,10 @@ func putWay(opts *gossip.WriteOptions) way {
 	return way{method: "Gossip.Put", opts: opts, call: func(c writeCall) error { return c.node.Put(c.ctx, c.key, c.value, c.opts) }}
 }
 
+func keyPutWay(opts *gossip.WriteOptions) way {
+	return way{method: "Key.Put", opts: opts, call: func(c writeCall) error { return typedKey(c.key).Put(c.ctx, c.node, c.value, c.opts) }}
+}
+
 func deleteWay(opts *gossip.WriteOptions) way {
 	return way{method: "Gossip.Delete", opts: opts, deletes: true, call: func(c writeCall) error {
 		return c.node.Delete(c.ctx, c.key, c.opts)
@@ -69,9 +71,7 @@ var ways = []way{
 	putWay(&gossip.WriteOptions{NoWait: true}),
 	deleteWay(&gossip.WriteOptions{Version: anyVersion}),
 	{method: "Gossip.AddInfo", noWait: true, call: func(c writeCall) error { return c.node.AddInfo(c.key, c.value, 0) }},
-	{method: "Gossip.AddInfoAt", noWait: true, call: func(c writeCall) error {
-		return c.node.AddInfoAt(c.key, c.value, c.version, 0)
-	}},
+	putWay(&gossip.WriteOptions{NoWait: true, Version: anyVersion}),
 	{method: "Gossip.AddInfoProto", noWait: true, call: func(c writeCall) error {
 		msg := new(emptypb.Empty)
 		msg.ProtoReflect().SetUnknown(c.value) // unknown fields are encoded unchanged
@@ -84,26 +84,20 @@ var ways = []way{
 		_, err := c.node.Import(c.ctx, maps.All(map[string]gossip.Info{c.key: {Value: c.value, Stamp: c.version}}))
 		return err
 	}},
-	{method: "Gossip.DeleteInfo", deletes: true, noWait: true, call: func(c writeCall) error { return c.node.DeleteInfo(c.key) }},
-	{method: "Gossip.DeleteInfoAt", deletes: true, noWait: true, call: func(c writeCall) error {
-		return c.node.DeleteInfoAt(c.key, c.version)
-	}},
-	{method: "Key.Put", call: func(c writeCall) error { return typedKey(c.key).Put(c.ctx, c.node, c.value, nil) }},
-	{method: "Key.Set", noWait: true, call: func(c writeCall) error { return typedKey(c.key).Set(c.node.Gossip, c.value) }},
-	{method: "Key.SetAt", noWait: true, call: func(c writeCall) error {
-		return typedKey(c.key).SetAt(c.node.Gossip, c.value, c.version, 0)
-	}},
-	{method: "Key.SetWithTTL", noWait: true, call: func(c writeCall) error {
-		return typedKey(c.key).SetWithTTL(c.node.Gossip, c.value, longTTL)
-	}},
+	deleteWay(&gossip.WriteOptions{NoWait: true}),
+	deleteWay(&gossip.WriteOptions{NoWait: true, Version: anyVersion}),
+	keyPutWay(nil),
+	keyPutWay(&gossip.WriteOptions{NoWait: true}),
+	keyPutWay(&gossip.WriteOptions{NoWait: true, Version: anyVersion}),
+	keyPutWay(&gossip.WriteOptions{NoWait: true, TTL: longTTL}),
 	{method: "Key.SetAll", call: func(c writeCall) error {
 		name, suffix, _ := strings.Cut(c.key, ":")
 		values := map[string]gossip.KeyInfo[[]byte]{suffix: {Value: c.value}}
 		return gossip.NewKey(name, gossip.Bytes(), nil).SetAll(c.ctx, c.node.Gossip, maps.All(values))
 	}},
 	{method: "Key.Remove", deletes: true, call: func(c writeCall) error { return typedKey(c.key).Remove(c.ctx, c.node, nil) }},
-	{method: "Key.Delete", deletes: true, noWait: true, call: func(c writeCall) error {
-		return typedKey(c.key).Delete(c.node.Gossip)
+	{method: "Key.Remove", opts: &gossip.WriteOptions{NoWait: true}, deletes: true, call: func(c writeCall) error {
+		return typedKey(c.key).Remove(c.ctx, c.node, c.opts)
 	}},
 }
 

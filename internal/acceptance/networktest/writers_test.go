@@ -27,7 +27,7 @@ func limitError(t *testing.T, err error, limit string) *gossip.LimitError {
 }
 
 // TestOneWriterUsesUpTheMemory checks that a node with the default settings warns before it holds more than 512 MiB,
-// names the writer, and still accepts the writes, as earlier releases do.
+// names the writer, and still accepts the writes.
 func TestOneWriterUsesUpTheMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs a gigabyte of memory")

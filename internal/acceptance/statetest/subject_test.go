@@ -56,8 +56,6 @@ func newSubject(n *grapevine.Node, peer string) (*subject, error) {
 	view, viewErr := family.View(g, nil)
 	memberView, membersErr := members.New(g, nil)
 	hits, counterErr := counter.New(g, "hits")
-	//lint:ignore SA1019 deprecated methods must keep working
-	tally, tallyErr := g.Tally("tally")
 	roster, rosterErr := presence.New(g, "rooms", codec, nil)
 	limiter, limiterErr := ratelimit.New(g, "api", 10, time.Second)
 
@@ -68,7 +66,6 @@ func newSubject(n *grapevine.Node, peer string) (*subject, error) {
 		"Gossip":   g,
 		"Key":      family.For("x"),
 		"View":     view,
-		"Tally":    tally,
 		"Endpoint": calls.For(g),
 		"Method":   calls.NewMethod(commonKey, codec, codec, nil),
 		"Bus":      events.For(g),
@@ -80,7 +77,7 @@ func newSubject(n *grapevine.Node, peer string) (*subject, error) {
 		"Limiter":  limiter,
 		"New":      constructors{},
 	}
-	return s, errors.Join(viewErr, membersErr, counterErr, tallyErr, rosterErr, limiterErr)
+	return s, errors.Join(viewErr, membersErr, counterErr, rosterErr, limiterErr)
 }
 
 // constructors has a method for each function that extends a node, because reflection cannot list functions.

@@ -45,7 +45,7 @@ func TestDefaults(t *testing.T) {
 		c := newHosts(s, 4)
 		a, b := connect(s, c)
 		if got := a.RemoteAddr().String(); got != "n1:80" {
-			s.Errorf("RemoteAddr() = %s, want n1:80, as in earlier releases", got)
+			s.Errorf("RemoteAddr() = %s, want n1:80", got)
 		}
 		a.(interface{ CloseWrite() error }).CloseWrite()
 		if _, err := b.Read(make([]byte, 1)); err != io.EOF {

@@ -100,8 +100,12 @@ func TestWritesSupersedeReadsAndConverge(t *testing.T) {
 		newest = max(newest, stamp)
 	}
 	for w, n := range append(nodes, nodes[0]) {
-		//lint:ignore SA1019 The method is released, so it must keep its promises.
-		must(n.RegisterInfoCallback("^k:", func(_ string, info gossip.Info) { see(info) }))
+		events := must(n.Watch(t.Context(), "^k:", nil))
+		r.background(func() {
+			for e := range events {
+				see(e.Info)
+			}
+		})
 		r.loop(scaled(300), func(i int64) {
 			before := stampOf(n, key(0))
 			r.ok(n.Put(t.Context(), key(0), enc(i*10+int64(w)), mixed(i)))

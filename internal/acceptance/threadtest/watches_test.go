@@ -20,8 +20,6 @@ func TestReadAfterEventSeesItsValue(t *testing.T) {
 			r.want(stampOf(n, k) >= stamp, "Explain is older than an event")
 			r.want(maps.Collect(n.Infos("k:"))[k].Stamp.UnixNano() >= stamp, "Infos is older than an event")
 		}
-		//lint:ignore SA1019 The method is released, so it must keep its promises.
-		must(n.RegisterInfoCallback("^k:", see))
 		events := must(n.Watch(t.Context(), "^k:", nil))
 		r.background(func() {
 			for e := range events {

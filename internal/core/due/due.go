@@ -79,7 +79,6 @@ func (l *List[T]) Push(at int64, value T) {
 }
 
 // Keep removes from l duplicate items, and the items for which ok returns false.
-// It is a function to shorten the build of importers; see package syncmap.
 func Keep[T Value[T]](l *List[T], ok func(Item[T]) bool) {
 	q := slices.DeleteFunc(*l, func(x Item[T]) bool { return !ok(x) })
 	slices.SortFunc(q, Item[T].Compare) // a sorted slice is a valid heap

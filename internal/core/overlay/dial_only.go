@@ -17,7 +17,7 @@ import (
 // without any knowledge of the hubs' load, and a hub that fails or returns moves only its own share of them. If the
 // preferred members cannot be reached, the node falls back to its seeds, and then to random members.
 
-// MaxRejoinTime is how long an isolated node may take to dial a seed that has come back, in nanoseconds, not counting
+// MaxRejoinTime is how long a node without links may take to dial a seed that has come back, in nanoseconds, not counting
 // Config.Resolve. It is the longest backoff with its jitter, plus a tick.
 const MaxRejoinTime = maxBackoff*5/4 + tick
 
@@ -59,12 +59,12 @@ func (o *Overlay) admitDialOnly(p *Peer, why wire.Reason) (wire.Verdict, wire.Re
 	return wire.Admitted, 0
 }
 
-// IsFirstHubAfter reports whether this node comes before every other live member that can be a hub, going around
+// IsFirstHubAfter reports whether this node comes before every other live member, going around
 // the ring from the position of the given node.
 func (o *Overlay) IsFirstHubAfter(node uint64) bool {
 	start := position(node)
 	for m := range o.members.from(o.members.after(node)) {
-		if m.CanBeHub && !m.IsLost {
+		if !m.IsLost {
 			return position(o.self)-start < m.pos-start
 		}
 	}
@@ -148,14 +148,12 @@ func (o *Overlay) preferredHubs() []*member {
 	return best
 }
 
-// compareHubs orders members from the best hub for this node to the worst. A member of an earlier release comes last,
-// because it counts the link toward MaxPeers. Members of this node's zone come before others.
+// compareHubs orders members from the best hub for this node to the worst. Suspected members come last.
+// Members of this node's zone come before others.
 func (o *Overlay) compareHubs(a, b *member) int {
 	class := func(m *member) int {
 		switch {
 		case m.IsLost:
-			return 3
-		case !m.CanBeHub:
 			return 2
 		case o.zone != "" && !o.isMate(m):
 			return 1

@@ -77,9 +77,6 @@ func TestChoiceOfHubs(t *testing.T) {
 	}{
 		{name: "by hash", setUp: func(*node, []uint64) {}, want: []int{0, 1}},
 		{name: "not a suspected member", setUp: func(n *node, hubs []uint64) { n.suspect(hubs[0]) }, want: []int{1, 2}},
-		{name: "not an earlier release", want: []int{0, 2}, setUp: func(n *node, hubs []uint64) {
-			n.SetMember(overlay.Member{Node: hubs[1], Addr: addr(hubs[1]), Incarnation: 2})
-		}},
 		{name: "own zone first", want: []int{5, 0}, setUp: func(n *node, hubs []uint64) {
 			n.SetZone("a")
 			n.label("a", hubs[5])
@@ -191,11 +188,11 @@ func TestFirstHubAfterDialOnlyNode(t *testing.T) {
 		for j, id := range ring {
 			if id != self {
 				m := member(id)
-				m.IsLost, m.CanBeHub = j == 0, j != 1
+				m.IsLost = j == 0
 				n.SetMember(m)
 			}
 		}
-		if got, want := n.IsFirstHubAfter(100), i <= 2; got != want {
+		if got, want := n.IsFirstHubAfter(100), i <= 1; got != want {
 			t.Errorf("IsFirstHubAfter at place %d = %t, want %t", i, got, want)
 		}
 	}

@@ -43,7 +43,7 @@ func span(first, last uint64) (ids []uint64) {
 
 // member returns a live member of the current release.
 func member(id uint64) overlay.Member {
-	return overlay.Member{Node: id, Addr: addr(id), Incarnation: 1, CanBeHub: true, CanBeQuiet: true}
+	return overlay.Member{Node: id, Addr: addr(id), Incarnation: 1}
 }
 
 // peer returns the peer of a link that is not established yet.

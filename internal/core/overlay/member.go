@@ -9,8 +9,6 @@ type Member struct {
 	Addr        wire.Addr
 	Incarnation uint64
 	Zone        string // the zone by which the member routes, or ""
-	CanBeHub    bool   // the member has wire.CapDialOnly
-	CanBeQuiet  bool   // the member has wire.CapQuiet
 	IsSuspected bool   // the member has been suspected at some time during this incarnation
 	IsLost      bool   // the member is suspected now, and has not refuted the suspicion
 }

@@ -289,11 +289,11 @@ func TestLiveMemberEndsFailureBackoff(t *testing.T) {
 func TestDialOnlyNodeDialsRestartedHubAtOnce(t *testing.T) {
 	for _, successor := range []uint64{3, 4} { // with the same ID, or with a new one
 		n := newNodeWith(func(c *overlay.Config) { c.DialOnly, c.Addr, c.Resolve = true, wire.Addr{}, int64(2*time.Second) })
-		n.SetMember(overlay.Member{Node: 2, Addr: addr(2), Incarnation: 1, CanBeHub: true})
+		n.SetMember(overlay.Member{Node: 2, Addr: addr(2), Incarnation: 1})
 		n.link(2, wire.Chord, true)
 		n.PeerLeft(addr(3))
 		n.run(100 * time.Millisecond)
-		n.SetMember(overlay.Member{Node: successor, Addr: addr(3), Incarnation: 2, CanBeHub: true})
+		n.SetMember(overlay.Member{Node: successor, Addr: addr(3), Incarnation: 2})
 		if got := dialed(n.run(200*time.Millisecond), wire.Chord); !slices.Equal(got, []uint64{successor}) {
 			t.Errorf("dialed %v, want only node %d", got, successor)
 		}

@@ -6,18 +6,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core/overlay"
 )
 
-func TestPlaceOnRingRequiresUpgradedMembers(t *testing.T) {
+func TestPlaceOnRingSkipsSuspectedMembers(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		fourth   overlay.Member
 		wantSize int
 	}{
-		{name: "upgraded", fourth: overlay.Member{CanBeQuiet: true}, wantSize: 4},
-		{name: "old", wantSize: 0},
-		{name: "old but suspected", fourth: overlay.Member{IsLost: true}, wantSize: 3},
+		{name: "alive", wantSize: 4},
+		{name: "suspected", fourth: overlay.Member{IsLost: true}, wantSize: 3},
 	} {
 		n := newNode()
-		for i, m := range []overlay.Member{{CanBeQuiet: true}, {CanBeQuiet: true}, tt.fourth} {
+		for i, m := range []overlay.Member{{}, {}, tt.fourth} {
 			m.Node, m.Incarnation = uint64(i+2), 1
 			m.Addr = addr(m.Node)
 			n.SetMember(m)

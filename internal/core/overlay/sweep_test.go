@@ -224,7 +224,7 @@ func TestIsolatedNode(t *testing.T) {
 				t.Errorf("within 54 s, node %d is probed %d times, and IsInDoubt = %t; want 1 and false", id, count, n.IsInDoubt(id))
 			}
 		}
-		if swept := n.Swept(); swept != nil || len(dials) < len(ring)/2 || !n.IsIsolated() {
+		if swept := n.Swept(); swept != nil || len(dials) < len(ring)/2 || !n.MayBePartitioned() {
 			t.Errorf("within 54 s, the node probes %d members and suspects %v, want most and none", len(dials), swept)
 		}
 
@@ -249,8 +249,8 @@ func TestLastPeerHasStopped(t *testing.T) {
 	n.SetLastPeerStopped(true)
 	n.unlink(p)
 	n.Remove(2)
-	if n.IsIsolated() || n.IsLast() || !n.IsInDoubt(3) {
-		t.Errorf("IsIsolated = %t, IsLast = %t, IsInDoubt = %t; want only the last to be true", n.IsIsolated(), n.IsLast(), n.IsInDoubt(3))
+	if n.MayBePartitioned() || n.IsLast() || !n.IsInDoubt(3) {
+		t.Errorf("MayBePartitioned = %t, IsLast = %t, IsInDoubt = %t; want only the last to be true", n.MayBePartitioned(), n.IsLast(), n.IsInDoubt(3))
 	}
 	n.Remove(3)
 	isLast := n.IsLast()

@@ -66,9 +66,9 @@ const (
 	// refusal fails the start even if the search gets it. Rule O10; without it, a node with a wrong cluster ID or key may start
 	// alone (TestRefusalFailsStart).
 	shortSeedList = 8
-	// cutOffAfter is how long a dial of an isolated node must wait for an answer to cut the node off. Rule O19; with the dial
+	// sparingAfter is how long a dial of a node without links must go unanswered for the node to dial sparingly. Rule O19; with the dial
 	// timeout instead, an outage of 7 s causes a storm (TestOutagesOfOtherLengths in bottlenecktest).
-	cutOffAfter = 1e9
+	sparingAfter = 1e9
 	// minLostDials and maxLostDials limit the whole cluster's dials to suspected members per tick. Rule O11; without
 	// such dials, a few nodes carry the traffic between the sides after a partition (TestHeuristics).
 	minLostDials, maxLostDials = 12, 96
@@ -121,7 +121,7 @@ const (
 	maxExemption = 900e9
 	// heardFor bounds how long a handshake without a link shows that a member in the gap is alive. Rule F8.
 	heardFor = 30e9
-	// maxSelfDoubt bounds how long an isolated node spares the other members. Rule F9; with less, a shorter outage of one
+	// maxSelfDoubt bounds how long a node that may be partitioned spares the other members. Rule F9; with less, a shorter outage of one
 	// node makes all members refute a suspicion (TestCostOfHealing), and with more, the last survivor counts the dead as
 	// living for over 70 s (TestLoneSurvivorDropsTheDead).
 	maxSelfDoubt = 55e9

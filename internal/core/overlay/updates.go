@@ -165,17 +165,13 @@ func (o *Overlay) Resume() { o.bootstrapping, o.joined = false, true }
 func (o *Overlay) RingVersion() uint64 { return uint64(o.ringVersion) }
 
 // PlaceOnRing returns this node's successor and index on the ring of the members that are not suspected, and the size of
-// that ring. The successor is nil unless the node has links to two different neighbors on the ring, and every member on it
-// supports quiet links.
+// that ring. The successor is nil unless the node has links to two different neighbors on the ring.
 func (o *Overlay) PlaceOnRing() (successor *Peer, index, size int) {
 	var first, last *member
 	own := position(o.self)
 	for m := range o.members.from(o.members.after(o.self)) {
 		if m.IsLost {
 			continue
-		}
-		if !m.CanBeQuiet {
-			return nil, 0, 0
 		}
 		first, last, size = cmp.Or(first, m), m, size+1
 		if m.pos < own {

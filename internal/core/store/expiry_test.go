@@ -12,24 +12,19 @@ import (
 )
 
 // TestExpiredRecordRejectsOlderWrites checks that an expired record rejects older writes for maxTTL and is then
-// garbage-collected. In legacy mode, it must stay for as long as the entry that it replaced may be live elsewhere.
+// garbage-collected.
 func TestExpiredRecordRejectsOlderWrites(t *testing.T) {
 	const ttl = 10
 	for _, tt := range []struct {
 		name     string
 		replaced int64 // TTL of the entry that was overwritten, or -1 if the key was new
-		keepsAll bool  // whether legacy mode is on
 		forgets  int64
 	}{
 		{name: "nothing replaced", replaced: -1, forgets: now + ttl + maxTTL},
 		{name: "replaced one that lived longer", replaced: 3 * maxTTL, forgets: now + ttl + maxTTL},
-		{name: "released member", replaced: -1, keepsAll: true, forgets: now + ttl + maxTTL},
-		{name: "released member, replaced one that lived shorter", replaced: 5, keepsAll: true, forgets: now + ttl + maxTTL},
-		{name: "released member, replaced one that lived longer", replaced: 3 * maxTTL, keepsAll: true, forgets: now + 3*maxTTL},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			n := newNode()
-			n.KeepAll(tt.keepsAll)
 			if tt.replaced >= 0 {
 				n.put(write{node: 2, seq: 1, key: "k", value: "replaced", wall: 2, ttl: tt.replaced})
 			}

@@ -18,8 +18,7 @@ type Key struct {
 	Record *Record     // the current record; never nil
 	more   *keyDetails // nil for the typical key; may be shared, so modify it only through Key.details
 	// RejectOlderUntil is the monotonic time until which an overwritten entry of this key may still be live on
-	// another node. In legacy mode (see [Store.KeepAll]), a tombstone or expired record is not garbage-collected
-	// before then.
+	// another node. The next write of the key derives its Keep from it.
 	RejectOlderUntil int64
 
 	// dueAt is the deadline of the key's current item in Store.deadlines, or 0 if the key is not scheduled. For a

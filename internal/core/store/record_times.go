@@ -7,8 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// The fields Keep and Horizon have several meanings, because earlier releases copy them when they expire or republish an entry,
-// and would drop a new field. This file decodes them. Other code reads them only to copy, compare or merge records.
+// The fields Keep and Horizon have several meanings, because nodes copy only the fields that they know when they
+// expire or republish an entry. This file decodes them. Other code reads them only to copy, compare or merge records.
 //
 //	Field    Record                       Meaning                                            Decoded by
 //	Keep     tombstone                    the lifetime left to the values that it replaced   IsBounded, neededUntil
@@ -20,7 +20,7 @@ import (
 // An expired record has the fields of the value that it was. Core.writeAs encodes them.
 
 // IsBounded reports whether r is a tombstone that has replaced only values with a limited lifetime. Its Keep and its TTL
-// both say when the last of them expires. Earlier releases never set Keep in a tombstone.
+// both say when the last of them expires. Any other tombstone has no Keep.
 func (r *Record) IsBounded() bool { return r.State == wire.Tombstone && r.Keep() != 0 }
 
 // IsWithdrawal reports whether r is the bounded tombstone of an announced entry. Its writer makes it last for a whole

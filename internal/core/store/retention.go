@@ -5,9 +5,8 @@ import "github.com/grapevine-go/grapevine/internal/wire"
 // A dead record, which is a tombstone or an expired record, stays in the store so that an older write of its key cannot bring
 // the key back. It does not reject a versioned write whose horizon is at or after the deletion; see [Wins].
 //
-// The method policy.retention says how long a dead record stays, with two exceptions. A store that exceeds its budget evicts
-// records sooner; see evict.go. In legacy mode, a record also stays for as long as any entry that it replaced could still be
-// live; see Store.collect.
+// The method policy.retention says how long a dead record stays. A store that exceeds its budget evicts records sooner; see
+// evict.go.
 
 // GCClass is the garbage-collection class of a record. It determines how long a dead record is retained, and which
 // budget it counts against.
@@ -43,8 +42,6 @@ func (r *Record) RetainedUntil(now, ttl int64) int64 { return After(r.Ended(now)
 type policy struct {
 	tombstoneTTL int64 // in nanoseconds
 	isRetained   bool  // see Store.Retains; it is false for the keys of the protocol
-	isLegacy     bool  // see Store.KeepAll
-	keepsBounded bool  // see Store.KeepsBounded
 }
 
 // A retention says how long a dead record stays in the store. It has a first period and, for some records, an extension.
@@ -61,15 +58,12 @@ type retention struct {
 
 // retention returns how long the dead record r stays, as seen at the monotonic time now. This is rule G2.
 func (p policy) retention(r *Record, now int64) retention {
-	// Releases 1 to 3 collect a dead record after tombstoneTTL, so that is how long it is part of the digest.
+	// A dead record is part of the digest for tombstoneTTL. All nodes must agree on that, or their digests would differ.
 	digested := r.RetainedUntil(now, p.tombstoneTTL)
 	if r.IsBounded() && r.Keep() <= p.tombstoneTTL {
 		brief := retention{class: Brief, until: r.neededUntil()}
 		if r.IsWithdrawal() {
 			brief.class = Withdrawn
-		}
-		if p.keepsBounded {
-			brief.extendedTo = digested
 		}
 		return brief
 	}
@@ -83,7 +77,7 @@ func (p policy) retention(r *Record, now int64) retention {
 	switch {
 	case !isDeletion:
 		return retention{class: Lapsed, until: digested}
-	case !p.isRetained || p.isLegacy:
+	case !p.isRetained:
 		return retention{class: Recent, until: digested}
 	}
 	return retention{class: Recent, until: digested, extendedTo: min(r.RetainedUntil(now, Retention(p.tombstoneTTL)), r.neededUntil())}
@@ -94,5 +88,5 @@ func (s *Store) retentionOf(r *Record, now int64) retention {
 	if r.State == wire.Live {
 		return retention{}
 	}
-	return policy{s.tombstoneTTL, s.Retains(r.Key()), s.keepsAll, s.KeepsBounded}.retention(r, now)
+	return policy{s.tombstoneTTL, s.Retains(r.Key())}.retention(r, now)
 }

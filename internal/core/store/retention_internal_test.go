@@ -13,8 +13,6 @@ func TestRetention(t *testing.T) {
 	var (
 		usual    = policy{tombstoneTTL: day, isRetained: true}
 		reserved = policy{tombstoneTTL: day}
-		legacy   = policy{tombstoneTTL: day, isRetained: true, isLegacy: true}
-		mixed    = policy{tombstoneTTL: day, isRetained: true, keepsBounded: true}
 	)
 	tombstone := func(keep, horizon int64) wire.Body {
 		return wire.Body{State: wire.Tombstone, TTL: keep, Keep: keep, Horizon: horizon}
@@ -36,10 +34,8 @@ func TestRetention(t *testing.T) {
 		{"deletion that arrives late", tombstone(0, 0), usual, 2 * day, retention{Recent, day, 30 * day}, 1},
 		{"versioned deletion", tombstone(0, hour), usual, 0, retention{Recent, day, 30 * day}, hour},
 		{"deletion of a reserved key", tombstone(0, 0), reserved, 0, retention{Recent, day, 0}, 1},
-		{"deletion in legacy mode, unless Store.collect postpones it", tombstone(0, 0), legacy, 0, retention{Recent, day, 0}, 1},
 		{"bounded deletion", tombstone(minute, 0), usual, 0, retention{Brief, minute + 10*second, 0}, 1},
 		{"very brief bounded deletion", tombstone(second, 0), usual, 0, retention{Brief, 2 * second, 0}, 1},
-		{"bounded deletion beside release 6", tombstone(minute, 0), mixed, 0, retention{Brief, minute + 10*second, day}, 1},
 		{"longest brief deletion", tombstone(day, 0), usual, 0, retention{Brief, day + 10*second, 0}, 1},
 		{"long bounded deletion", tombstone(7*day, 0), usual, 0, retention{Recent, day, 7*day + 10*second}, 1},
 		{"withdrawal", tombstone(AnnouncedTTL, 0), usual, 0, retention{Withdrawn, hour + 10*second, 0}, 1},

@@ -12,7 +12,7 @@ import (
 // timestamp its announcement was made (rule J1 in gossip/DESIGN.md). No other write has a counter of more than a few
 // hundred.
 //
-// A field of its own would not do. Earlier releases forward and persist an unknown field, but drop it when they republish the
+// A field of its own would not do. Nodes forward and persist an unknown field, but drop it when they republish the
 // entry, as they do with the entries on their disks (rule X1 in docs/protocol.md). The announcement would then look like an
 // ordinary entry of a live node, and stay visible until its TTL ends. The timestamp survives; see IsRepublished.
 //
@@ -68,7 +68,7 @@ func At(rec *core.Record) int64 {
 }
 
 // IsRepublished reports whether a node has written the announced entry rec again as its own, as it does after a change of its
-// ID, and as earlier releases do with the entries on their disks. That node is alive, but may not have announced the key. Such
+// ID. That node is alive, but may not have announced the key. Such
 // a record states the age that the entry had by then, whereas a Publisher always states announcedAge.
 func IsRepublished(rec *core.Record) bool {
 	return rec.StatedAge() > announcedAge

@@ -58,7 +58,7 @@ type Applicant struct {
 
 // Errors holds the errors of package gossip that a Port returns or wraps.
 type Errors struct {
-	Barred, Corrupt, DialOnly, Limit, NoHello, OtherCluster, Stopped error
+	Barred, Corrupt, Limit, NoHello, OtherCluster, Stopped error
 
 	// Timeout returns the error for a dial that has lasted for the given time.
 	Timeout func(time.Duration) error
@@ -99,8 +99,8 @@ type Loop interface {
 	// Peers returns the nodes to which there is an established link.
 	Peers() []uint64
 
-	// IsCutOff reports whether every link that was open at the given monotonic time has been silent since.
-	IsCutOff(since int64) bool
+	// AllLinksSilent reports whether every link that was open at the given monotonic time has been silent since.
+	AllLinksSilent(since int64) bool
 
 	// WithServerName returns addr with the name under which TLS should verify it.
 	WithServerName(addr wire.Addr) transport.Addr
@@ -119,7 +119,6 @@ type GossipLink struct {
 	Dialed bool
 	Addr   transport.Addr
 	Names  []string
-	Caps   wire.Caps
 }
 
 // A Router sends routing messages over a gossip link, and tells when the link has closed. Only the event loop may use

@@ -25,7 +25,7 @@ const (
 	callDialAttempts = 5
 	callDialBackoff  = 20 * time.Millisecond
 
-	// balancerAttempts is how often the address of a gossip link is dialed if it leads to nodes that do not relay.
+	// balancerAttempts is how often the address of a gossip link is dialed if it leads to other nodes, which cannot relay.
 	balancerAttempts = 16
 
 	// pathDelay is how long one path to a member is tried alone before the next one starts. It is the value that RFC
@@ -38,7 +38,7 @@ func (p *Port) Dial(ctx context.Context, id uint64) (*hook.Conn, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case !a.Caps.Has(wire.CapCalls): // the node was downgraded, and its new descriptor has not arrived yet
+	case !a.Caps.Has(wire.CapCalls): // the peer speaks the protocol, but is not a node
 		err = hook.ErrUnsupported
 	case a.Verdict == wire.Admitted:
 		return a.conn, nil
@@ -179,10 +179,6 @@ func (p *Port) onLoop(n uint64, f func()) bool {
 	}
 }
 
-func hasRoutes(d *gossippb.NodeDescriptor) bool {
-	return wire.Caps(d.GetCapabilities()).Has(wire.CapRoutes)
-}
-
 // paths returns the paths to a member, best first. Unless it fails, there is at least one. It runs on the event loop.
 func (p *Port) paths(to uint64, route wire.Route) ([]callPath, error) {
 	desc := p.cfg.Members.Descriptor(to)
@@ -190,13 +186,13 @@ func (p *Port) paths(to uint64, route wire.Route) ([]callPath, error) {
 		return nil, hook.ErrStopping
 	}
 	paths := p.pathsThrough(to, to, route)
-	if k, ok := p.loop.LinkTo(to); ok && k.Dialed && k.Caps.Has(wire.CapRoutes) && route.Ticket == 0 && !p.cfg.DialOnly {
+	if k, ok := p.loop.LinkTo(to); ok && k.Dialed && route.Ticket == 0 && !p.cfg.DialOnly {
 		back := p.share(k) // the other paths all need a dial by this node
 		back.isReversed = true
 		paths = append(paths, p.greetAlong(back, to, route))
 	}
 	// A relay that has a path of its own leaves it to the caller to try other relays.
-	if hasRoutes(desc) && route.Ticket == 0 && (route.Relays == 0 || len(paths) == 0 && route.Relays < maxRelays) {
+	if route.Ticket == 0 && (route.Relays == 0 || len(paths) == 0 && route.Relays < maxRelays) {
 		route.To = to
 		for _, relay := range p.relaysTo(desc) {
 			paths = append(paths, p.pathsThrough(relay, to, route)...)
@@ -204,13 +200,6 @@ func (p *Port) paths(to uint64, route wire.Route) ([]callPath, error) {
 	}
 	if len(paths) > 0 {
 		return paths, nil
-	}
-	isOld := func(h *gossippb.Hub) bool {
-		hub := p.cfg.Members.Descriptor(h.GetNodeId())
-		return hub != nil && !hasRoutes(hub)
-	}
-	if !hasRoutes(desc) || slices.ContainsFunc(desc.GetHubs(), isOld) {
-		return nil, fmt.Errorf("%w, and it or its hubs run a release that cannot route calls", p.cfg.Errors.DialOnly)
 	}
 	return nil, fmt.Errorf("%w: it is dial-only, and none of its hubs is alive", errNoRoute)
 }
@@ -244,7 +233,7 @@ func (p *Port) relaysTo(desc *gossippb.NodeDescriptor) []uint64 {
 		slices.SortStableFunc(group, func(a, b uint64) int { return cmp.Compare(rank(a), rank(b)) })
 	}
 	return slices.DeleteFunc(append(theirs, ours...), func(id uint64) bool {
-		return id == p.cfg.Self() || id == desc.GetNodeId() || p.cfg.Members.Incarnation(id) == 0 || !hasRoutes(p.cfg.Members.Descriptor(id))
+		return id == p.cfg.Self() || id == desc.GetNodeId() || p.cfg.Members.Incarnation(id) == 0 || p.cfg.Members.Descriptor(id) == nil
 	})
 }
 
@@ -262,12 +251,7 @@ func (p *Port) pathsThrough(hop, to uint64, route wire.Route) (paths []callPath)
 	if !ok || route.Ticket != 0 || len(paths) > 0 && k.Dialed && remote.ToWire(k.Addr) == advertised {
 		return paths
 	}
-	switch shared := p.share(k); {
-	case k.Caps.Has(wire.CapRoutes):
-		paths = append(paths, p.greetAlong(shared, to, route))
-	case k.Dialed:
-		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, hop, shared.addr, to, route, true) })
-	}
+	paths = append(paths, p.greetAlong(p.share(k), to, route))
 	if p.cfg.DialOnly { // it would have used the advertised address for the link if that were within its reach
 		slices.Reverse(paths)
 	}

@@ -170,8 +170,6 @@ func (p *Port) greet(ctx context.Context, k *callLink, to uint64, route wire.Rou
 			nodelog.Peer{NodeID: g.nodeID, Name: remote.SanitizeName(g.Name)})
 	case why != 0:
 		return nil, p.cfg.Errors.Refused(peer, why, false)
-	case route.Relays > 0 && !g.Caps.Has(wire.CapRoutes): // it was downgraded, and takes this relay for the caller
-		return nil, hook.ErrUnsupported
 	}
 	return &answer{greeting: g, link: k, conn: c}, nil
 }

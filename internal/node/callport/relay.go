@@ -96,7 +96,7 @@ func (p *Port) DrainRelays() <-chan struct{} {
 // it has not responded to g, it returns the reason to refuse the connection.
 func (p *Port) relay(in *callLink, g *greeting) wire.Refusal {
 	to := g.route.To
-	if p.cfg.DialOnly || g.route.Relays >= maxRelays || !hasRoutes(p.cfg.Members.Descriptor(to)) {
+	if p.cfg.DialOnly || g.route.Relays >= maxRelays || p.cfg.Members.Descriptor(to) == nil {
 		return wire.NoRoute
 	}
 	if why := p.relays.add(); why != 0 {

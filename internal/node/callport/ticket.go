@@ -168,7 +168,7 @@ func (p *Port) dialTicket(ctx context.Context, s sharedLink, ticket uint64) (*ca
 	if err != nil {
 		return nil, err
 	}
-	if a.Verdict != wire.Admitted || !a.Caps.Has(wire.CapRoutes) {
+	if a.Verdict != wire.Admitted {
 		a.link.Close()
 		return nil, p.refusedBy(nodelog.Peer{NodeID: s.node, Name: a.conn.Name, Addr: s.addr}, a.Refusal)
 	}

@@ -138,12 +138,12 @@ func (p *Port) LinkDown(peer uint64, heardAt int64) {
 	if heardAt > since {
 		return
 	}
-	isCutOff := p.loop.IsCutOff(since) // a link that is newer than the silence says nothing about older connections
+	allLinksSilent := p.loop.AllLinksSilent(since) // a link that is newer than the silence says nothing about older connections
 	suspects := slices.DeleteFunc(p.open.list(), func(c *callLink) bool {
 		switch {
 		case c.mayLeadToCaller.Load():
 			return true
-		case isCutOff:
+		case allLinksSilent:
 			return c.isRelayed.Load()
 		}
 		return !slices.Contains(*c.nodes.Load(), peer)

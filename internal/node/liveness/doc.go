@@ -11,7 +11,7 @@
 //
 //   - On the node that deletes, [Tracker.IsProtected] diverts the deletion to [Removals], which writes the tombstone when
 //     the member fails or this node stops.
-//   - On a node that receives a tombstone, which may come from an earlier release, [Delays] hides it from readers while the
+//   - On a node that receives a tombstone, [Delays] hides it from readers while the
 //     member has time to write its descriptor again.
 //
 // Delays also holds back the news that a member has left until the member's earlier writes have arrived.

@@ -7,7 +7,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/syncmap"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -19,7 +18,7 @@ type Tracker struct {
 
 	// failsAt maps the key of each live suspicion (a report that a node may have failed) to the monotonic time at
 	// which the suspicion times out.
-	failsAt syncmap.Map
+	failsAt sync.Map
 
 	mu   sync.Mutex // guards left
 	left []leaver   // the members whose descriptors were deleted most recently, oldest first

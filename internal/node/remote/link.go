@@ -15,7 +15,7 @@ import (
 // is an empty frame, or any frame after Close.
 //
 // An empty frame is a heartbeat, so a Recv that returns (nil, nil) on a closed link would keep a dead member alive, and make the
-// reader spin. But at least every fourth heartbeat is a full ping, in every release and at any interval (rule L9).
+// reader spin. But at least every fourth heartbeat is a full ping, at any interval (rule L9).
 const maxIdleReturns = 100
 
 // A Link stands between the node and a link of the application's Transport. Its methods do not panic, their errors are safe

@@ -22,10 +22,6 @@ const (
 	// membersPerPing stretches the time between attempts, which is one ping interval plus one for this many members. It
 	// bounds the rate at which answers reach the caller.
 	membersPerPing = 500
-
-	// silenceParts is the fraction of a ping interval without a new answer after which rule W4 gives up on members that the
-	// query may be unable to reach.
-	silenceParts = 4
 )
 
 // A Request asks whether all members have a write. Concurrent requests share their rounds.
@@ -55,14 +51,13 @@ func (q *Request) Abandon() (awaited []uint64) {
 
 // A Result is the outcome of a round. Its slices are sorted by node ID, and must not be modified.
 //
-// Unless TimedOut is set, every member that is neither in Failed nor in Unknown has persisted the write, and this node has
+// Unless TimedOut is set, every member that is not in Failed has persisted the write, and this node has
 // received the writes that those members had made by then.
 type Result struct {
 	TimedOut bool
 	Took     int64    // the duration of the round, in nanoseconds
 	Awaited  []uint64 // the members that the round was last waiting for
 	Failed   []Member // the failed members that have not answered, including those that have been removed since
-	Unknown  []uint64 // the members that run an earlier release, or that may only be reachable through such members
 }
 
 // caller is the state of a node's own roll calls. It makes one at a time.
@@ -77,7 +72,6 @@ type caller struct {
 	own      *round // the round in progress, or nil
 	served   []*Request
 	answers  map[uint64]wire.Answer // by member
-	heardAt  int64                  // when the latest member was added to answers
 	repeatAt int64                  // when the next attempt is due
 
 	awaited atomic.Pointer[[]uint64]
@@ -123,19 +117,16 @@ func (n *Node) begin() {
 	n.number++
 	now := n.host.Now()
 	n.own = &round{query: wire.RollCall{Caller: self.NodeID, Incarnation: self.Incarnation, Round: n.number, Holds: holds}, began: now}
-	n.answers, n.heardAt, n.repeatAt = map[uint64]wire.Answer{}, now, now
+	n.answers, n.repeatAt = map[uint64]wire.Answer{}, now
 	n.soon(n.own)
 }
 
 // collect records answers to the round in progress. A node that is not known as a member yet answers again after the next attempt.
 func (n *Node) collect(answers []wire.Answer) {
 	for _, a := range answers {
-		old, isRepeated := n.answers[a.NodeID]
+		old := n.answers[a.NodeID]
 		if _, isMember := n.host.Member(a.NodeID); isMember && a.Incarnation >= old.Incarnation {
 			n.answers[a.NodeID] = a
-			if !isRepeated {
-				n.heardAt = n.host.Now()
-			}
 		}
 	}
 }
@@ -205,7 +196,6 @@ func (n *Node) tally(now int64) (result Result, members int) {
 		}
 	}
 	noteWait(r.answer)
-	var silent []uint64
 	for m := range n.host.Members() {
 		members++
 		if m.IsSuspected {
@@ -223,12 +213,8 @@ func (n *Node) tally(now int64) (result Result, members int) {
 			}
 		case hasAnswered && n.host.Has(a.Mark):
 			noteWait(a)
-		case hasAnswered, m.IsSuspected:
-			result.Awaited = append(result.Awaited, m.ID)
-		case n.host.TakesPart(m.ID, m.Incarnation):
-			silent = append(silent, m.ID)
 		default:
-			result.Unknown = append(result.Unknown, m.ID)
+			result.Awaited = append(result.Awaited, m.ID)
 		}
 	}
 	for id, m := range n.suspects {
@@ -241,16 +227,8 @@ func (n *Node) tally(now int64) (result Result, members int) {
 			n.suspects[id], result.Failed = m, append(result.Failed, m)
 		}
 	}
-	// Members of earlier releases do not pass the query on, so a silent member may never get it. If it is linked to a node that
-	// has answered, that node's answer makes the round wait for it anyway.
-	if len(result.Unknown) > 0 && now-n.heardAt >= n.ping/silenceParts {
-		result.Unknown = append(result.Unknown, silent...)
-	} else {
-		result.Awaited = append(result.Awaited, silent...)
-	}
 	slices.Sort(result.Awaited)
 	result.Awaited = slices.Compact(result.Awaited)
-	slices.Sort(result.Unknown)
 	slices.SortFunc(result.Failed, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	return result, members
 }

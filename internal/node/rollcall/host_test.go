@@ -40,7 +40,6 @@ type host struct {
 
 	isJoining, isRestoring, isDiskStuck bool
 	isDown                              bool // the node receives nothing
-	isOld                               bool // the node runs a release without roll calls
 	isCongested                         bool // the node's links accept nothing
 	hasLeft                             bool
 
@@ -130,7 +129,7 @@ func (c *call) result() rollcall.Result {
 // wantConfirmed checks that all members confirm c within three ping intervals.
 func (c *call) wantConfirmed() {
 	c.t.Helper()
-	if r := c.result(); r.TimedOut || len(r.Failed) > 0 || len(r.Unknown) > 0 {
+	if r := c.result(); r.TimedOut || len(r.Failed) > 0 {
 		c.t.Fatalf("the roll call has ended with %+v, want all members to confirm", r)
 	}
 }
@@ -150,8 +149,7 @@ func (w *world) Member(id uint64) (rollcall.Member, bool) {
 	return m, ok
 }
 
-func (w *world) HasLeft(id, _ uint64) bool   { return w.hosts[id].hasLeft }
-func (w *world) TakesPart(id, _ uint64) bool { return !w.hosts[id].isOld }
+func (w *world) HasLeft(id, _ uint64) bool { return w.hosts[id].hasLeft }
 
 func (h *host) Self() wire.Mark         { return wire.Mark{NodeID: h.id, Incarnation: 1, Seq: h.marks[h.id]} }
 func (h *host) Has(m wire.Mark) bool    { return h.marks[m.NodeID] >= m.Seq }
@@ -167,7 +165,7 @@ func (h *host) Send(link core.LinkID, m *wire.RollCall) bool {
 	to, sent := h.hosts[uint64(link)], *m
 	sent.Answers = slices.Clone(m.Answers)
 	h.After(ping/1000, func() {
-		if to.isDown || to.isOld {
+		if to.isDown {
 			return
 		}
 		if len(sent.Answers) == 0 {

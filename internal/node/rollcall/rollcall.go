@@ -57,8 +57,6 @@ type Host interface {
 	Member(id uint64) (m Member, ok bool)
 	// HasLeft reports whether the given incarnation of a node has deleted its own descriptor.
 	HasLeft(id, incarnation uint64) bool
-	// TakesPart reports whether the given incarnation of a member is known to take part in roll calls.
-	TakesPart(id, incarnation uint64) bool
 
 	// Peers returns the established links.
 	Peers() []Peer
@@ -288,6 +286,13 @@ func (n *Node) follow(r *round) {
 	n.schedule(r, left)
 }
 
+// isMember reports whether k is known as a member. Any other peer, such as a client or a node without an ID, may not take
+// part in roll calls, and is asked to confirm the write instead.
+func (n *Node) isMember(k Peer) bool {
+	m, ok := n.host.Member(k.ID)
+	return ok && m.Incarnation == k.Incarnation
+}
+
 // takePart passes the query on and adds this node's answer to r.unsent, as far as that is due. It reports whether the node
 // has nothing left to wait for.
 //
@@ -309,7 +314,7 @@ func (n *Node) takePart(r *round) (isSettled bool) {
 		if !p.isSeen {
 			p.isSeen, p.overtakes = true, k.Fragmenting
 		}
-		switch p.takesPart = p.takesPart || n.host.TakesPart(k.ID, k.Incarnation); {
+		switch p.takesPart = p.takesPart || n.isMember(k); {
 		case !p.takesPart:
 			if p.confirmed = p.confirmed || !k.Confirms; !p.confirmed {
 				n.host.Ask(k.Link, r.query.Holds)

@@ -135,16 +135,17 @@ func TestSuspectedMember(t *testing.T) {
 	}
 }
 
-// Node 2 does not pass the query on, so node 3 never gets it.
-func TestMemberOfEarlierRelease(t *testing.T) {
+// A peer that is not a member may not answer queries, but must still have the write.
+func TestPeerThatIsNoMemberMustConfirm(t *testing.T) {
 	w := newChain(t, 3)
-	w.hosts[2].isOld = true
-	w.hosts[2].marks[1] = 0
+	delete(w.members, 3)
+	w.hosts[3].marks[1] = 0
 	c := w.call()
 	c.wantPending()
-	w.hosts[2].marks[1] = 1
-	if r := c.result(); r.TimedOut || !slices.Equal(r.Unknown, []uint64{2, 3}) {
-		t.Errorf("the result is %+v, want nodes 2 and 3 to be unknown", r)
+	w.hosts[3].marks[1] = 1
+	c.wantConfirmed()
+	if n := w.hosts[3].received; n != 0 {
+		t.Errorf("the peer has received %d queries, want none", n)
 	}
 }
 

@@ -168,10 +168,10 @@ type Config struct {
 	// Ask calls f, which calls the named method of a resolver, and returns any mistake of that method as an error.
 	Ask func(method string, f func()) error
 
-	IsStranded func() bool                    // reports whether the node has had no link for a long time
-	Requested  func(wire.Addr) transport.Addr // returns the address as a pending Join call gave it, or the zero value
-	Changed    func()                         // the result of MayHaveOthers or Failures may have changed
-	Step       func(core.Input)               // passes an input to the core
+	IsLongIsolated func() bool                    // reports whether the node has had no link for a long time
+	Requested      func(wire.Addr) transport.Addr // returns the address as a pending Join call gave it, or the zero value
+	Changed        func()                         // the result of MayHaveOthers or Failures may have changed
+	Step           func(core.Input)               // passes an input to the core
 }
 
 // A Finder calls the node's resolvers, in rounds, to find seeds. Only the event loop may use it.
@@ -367,10 +367,10 @@ func (r *Finder) endRound() {
 }
 
 // namesToDial returns the host names that the transport should dial by name rather than by IP address. These are
-// the names whose DNS lookup failed. Once the node is stranded (see Config.IsStranded), they also include
+// the names whose DNS lookup failed. Once the node is stranded (see Config.IsLongIsolated), they also include
 // the names that did resolve, because their addresses have not led to a link.
 func (r *Finder) namesToDial() (names []wire.Addr) {
-	isolated := r.cfg.IsStranded()
+	isolated := r.cfg.IsLongIsolated()
 	for _, s := range r.all {
 		names = append(names, s.unresolved...)
 		if isolated {

@@ -1,6 +1,6 @@
 // Package tally publishes what one run of a node adds to cluster-wide counts. Applications reach it through package
-// counter, which gets a handle for each counter from hook.Tallies. The handle is a gossip.Tally, which is deprecated only
-// for direct use. gossip/counter/DESIGN.md gives the reasons for the design.
+// counter, which gets a handle for each counter from hook.Tallies.
+// gossip/counter/DESIGN.md gives the reasons for the design.
 //
 // Each run publishes its share of a count as a decimal number, under a key that no other run uses, so concurrent additions
 // never conflict. Package counter sums those entries. This package deals only with the entries of its own run, and has two parts:

@@ -11,7 +11,7 @@ import (
 )
 
 // Interval is the minimum time between two writes of one share. Only the writes of [Shares.Final] may follow sooner.
-// It also paces the retries of a refused write. The documentation of package counter and of gossip.Tally states its value.
+// It also paces the retries of a refused write. The documentation of package counter states its value.
 const Interval = 250 * time.Millisecond
 
 // schedule begins a cycle of the active share s, or retires s if it has nothing to publish.

@@ -10,7 +10,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/syncmap"
 )
 
 // A Share holds this run's additions to one count that are not in the replica yet. The count is the live entry plus these
@@ -46,7 +45,7 @@ type Share struct {
 // Shares collects the additions to all counts of a node, and decides when each is written. It is safe for concurrent use.
 type Shares struct {
 	cfg   Config
-	byKey syncmap.Map // maps a key to its *Share, unless that is retired
+	byKey sync.Map // maps a key to its *Share, unless that is retired
 
 	mu      sync.Mutex // guards the fields below
 	waiting list.List  // of *Share, in the order of their turns

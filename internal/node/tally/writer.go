@@ -1,16 +1,17 @@
 package tally
 
 import (
+	"sync"
+
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/syncmap"
 )
 
 // A Writer applies the writes of shares, and adds again what another node's deletion must not remove. For that, it remembers
 // when each live entry grew, until the entry has been idle for [WriterConfig.TombstoneTTL]. Only the event loop may use it.
 type Writer struct {
 	cfg       WriterConfig
-	histories syncmap.Map // maps a key to its *history; unlike a built-in map, it shrinks
-	sweeping  bool        // whether a call to sweep is scheduled
+	histories sync.Map // maps a key to its *history; unlike a built-in map, it shrinks
+	sweeping  bool     // whether a call to sweep is scheduled
 }
 
 // NewWriter returns a Writer that has written nothing.

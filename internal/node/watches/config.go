@@ -1,6 +1,7 @@
 package watches
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -8,7 +9,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/syncmap"
 )
 
 // Config holds the dependencies that all watches of a node share. Every field is required, and must be safe for
@@ -54,7 +54,7 @@ type LoopConfig struct {
 
 	// Active is the set of registered watches, keyed by *Watch. Only the Dispatcher writes it, and any goroutine may
 	// read it.
-	Active *syncmap.Map
+	Active *sync.Map
 
 	// System holds the latest valid system config, or nil if there has been none. The Dispatcher only reads it.
 	System *atomic.Pointer[core.Record]

@@ -111,7 +111,7 @@ func (c AheadClock) AfterFunc(d time.Duration, f func()) clock.Timer {
 }
 
 // WithoutCaps removes the capabilities from every Hello that its node receives. The node then treats its peers as
-// nodes of an earlier release. In particular, it sends them entries that exceed their size limits.
+// clients without optional features. In particular, it sends them entries that exceed their size limits.
 type WithoutCaps struct{ transport.Transport }
 
 func (w WithoutCaps) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {

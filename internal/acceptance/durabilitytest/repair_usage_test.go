@@ -14,10 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// The tests in this file are about programs that were written against release 7.
-
-// A program lists an external server by writing its descriptor. The repair must neither wait for that server, nor take it for a
-// member of an earlier release.
+// A program lists an external server by writing its descriptor. The repair must not wait for that server.
 func TestRepairBesideWrittenDescriptor(t *testing.T) {
 	for name, capabilities := range map[string]uint64{"without capabilities": 0, "copied from a member": uint64(wire.CapRollCalls)} {
 		t.Run(name, func(t *testing.T) {
@@ -29,16 +26,13 @@ func TestRepairBesideWrittenDescriptor(t *testing.T) {
 				c.must(c.App(1).AddInfo(gossip.MakeNodeIDKey(99), value, 0))
 				c.RunFor(100 * time.Millisecond)
 				c.must(c.repair(0, spoiled, "right", 3*time.Second))
-				if n := c.logs[0].Count("repair cannot be confirmed"); n != 0 {
-					c.Errorf("the log has %d warnings about the repair, want none:\n%s", n, c.logs[0])
-				}
 				c.wantLasting("right", spoiled)
 			})
 		})
 	}
 }
 
-// importValue follows the step in docs/releases.md for a program that has set Repair on every write.
+// importValue sets Repair only if a write without it was blocked, so that a healthy key needs no roll call.
 func importValue(ctx context.Context, g *gossip.Gossip, key, value string) error {
 	opts := &gossip.WriteOptions{Version: time.Now()}
 	before := g.Stats().VersionsBlocked

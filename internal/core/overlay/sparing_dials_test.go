@@ -51,7 +51,7 @@ func (o *outage) last(d time.Duration) (begun []*overlay.Dial) {
 }
 
 // end gives the node a link, and reports whether that has ended a cutoff.
-func (o *outage) end(id uint64) (wasCutOff bool) {
+func (o *outage) end(id uint64) (wasSparing bool) {
 	p := peer(id)
 	p.Up = true
 	o.Add(p)

@@ -8,20 +8,20 @@ import (
 
 // After an outage, all nodes may dial through one narrow link or broker. Their handshakes then queue behind each other and
 // time out, and the nodes dial again, so the queue never drains. A node cannot tell such a queue from the outage itself. It
-// therefore counts as cut off in both cases, and dials sparingly until it has a link again (rule O19).
+// therefore dials sparingly in both cases, until it has a link again (rule O19).
 
-// noteCutOff makes the node cut off if it has lost all its links, and a dial that began after that has had no answer for
-// cutOffAfter. A dial that fails quickly has not waited in a queue. No timer is set, because maintenance runs about as often.
+// beginSparingDials takes effect if the node has lost all its links, and a dial that began after that has had no answer for
+// sparingAfter. A dial that fails quickly has not waited in a queue. No timer is set, because maintenance runs about as often.
 //
-// A dial-only node is never cut off. It makes few dials anyway, and must find a hub in time for the hubs not to suspect it.
-func (o *Overlay) noteCutOff() {
-	isWaiting := func(d *Dial) bool { return d.At >= o.isolatedAt && o.now-d.At >= cutOffAfter }
-	if o.isolatedAt != 0 && !o.cfg.DialOnly && slices.ContainsFunc(o.dials, isWaiting) && !o.HasPeers() {
-		o.isCutOff = true
+// A dial-only node never dials sparingly. It makes few dials anyway, and must find a hub in time for the hubs not to suspect it.
+func (o *Overlay) beginSparingDials() {
+	isWaiting := func(d *Dial) bool { return d.At >= o.aloneAt && o.now-d.At >= sparingAfter }
+	if o.aloneAt != 0 && !o.cfg.DialOnly && slices.ContainsFunc(o.dials, isWaiting) && !o.HasPeers() {
+		o.dialsSparingly = true
 	}
 }
 
-// sparingJoins returns the addresses among which a node that is cut off chooses its next join, given the seeds that it may dial.
+// sparingJoins returns the addresses among which a node that dials sparingly chooses its next join, given the seeds that it may dial.
 //
 // Only one join at a time goes to an address at which the node knows of a node, because that is likely to lead to a handshake.
 // Other seeds are probably unused, so they cost little, and a long list of them would take minutes one at a time.
@@ -46,11 +46,11 @@ func (o *Overlay) sparingJoins(seeds []wire.Addr) []wire.Addr {
 	return seeds
 }
 
-// endCutOff reports whether the node was cut off and now has a peer.
-func (o *Overlay) endCutOff() bool {
-	if !o.isCutOff || !o.HasPeers() {
+// endSparingDials reports whether the node dialed sparingly and now has a peer.
+func (o *Overlay) endSparingDials() bool {
+	if !o.dialsSparingly || !o.HasPeers() {
 		return false
 	}
-	o.isCutOff = false
+	o.dialsSparingly = false
 	return true
 }
