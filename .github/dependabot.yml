@@ -1,7 +1,7 @@
 version: 2
 updates:
-  # The libraries require the lowest versions that work, so that they do not raise the versions of their importers. They get
-  # only security updates, and ".ci/full newest" tests the library with the latest versions every night.
+  # The libraries get only security updates, so that they do not raise the versions of their importers needlessly.
+  # ".ci/full newest" tests the library with the latest versions every night.
   - package-ecosystem: gomod
     directories: [/, /gossip/metrics, /gossip/memberlist, /gossiptest/linearizability]
     schedule:

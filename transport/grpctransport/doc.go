@@ -13,13 +13,6 @@
 // ordinary gRPC: the dialing node sends gossippb.Request messages, and the accepting node sends gossippb.Response
 // messages. This package passes them on as bytes, without decoding them and, where possible, without copying them.
 //
-// # The version of gRPC
-//
-// This module accepts old versions of gRPC, so that it does not force an upgrade on its importers. Versions before
-// 1.83.2 have known vulnerabilities, some of which let anyone who can connect exhaust a node's memory or CPU despite
-// the limits below. Require a newer version in your go.mod; SECURITY.md has the details. With an affected version,
-// the first call of [Listen] or [Register] in a process logs a warning to [log/slog.Default].
-//
 // # TLS
 //
 // Links are plaintext by default. With mutual TLS, nodes accept only peers that have a certificate from your CA:
@@ -74,7 +67,7 @@
 // link's throughput, to 18 MB/s at a round-trip time of 40 ms.
 //
 // Counting both sides, an idle link costs 12 goroutines, including the two that call Recv, and about 30 kB of heap,
-// or 50 kB with TLS. With gRPC before version 1.80, write buffers add 70 kB.
+// or 50 kB with TLS.
 //
 // gRPC keepalive is off, because gossip nodes send their own heartbeats. You can turn it on with DialOptions and
 // ServerOptions.

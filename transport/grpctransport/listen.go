@@ -3,7 +3,6 @@ package grpctransport
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 
 	"google.golang.org/grpc"
 
@@ -78,7 +77,6 @@ func Register(s grpc.ServiceRegistrar, advertise transport.Addr, opts *Options) 
 }
 
 func (t *Transport) register(s grpc.ServiceRegistrar) {
-	versionWarning.Do(func() { warnIfVulnerable(slog.Default(), grpc.Version) })
 	connect := connectDesc
 	connect.Handler = func(_ any, s grpc.ServerStream) error { return t.handle(s) }
 	file := gossipgrpc.File_gossip_gossippb_gossipgrpc_gossip_service_proto
@@ -97,8 +95,5 @@ var connectDesc = grpc.StreamDesc{StreamName: "Connect", ServerStreams: true, Cl
 // handle is the handler for the Connect stream. It blocks for as long as the link is open, because returning from
 // the handler is the only way for a gRPC server to close a stream.
 func (t *Transport) handle(s grpc.ServerStream) error {
-	if err := checkMethod(s.Context()); err != nil {
-		return err
-	}
 	return t.serve(s.Context(), t.newLink(requestType, responseType), s)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -125,12 +124,7 @@ func (o *Options) orDefault() Options {
 	}
 	// Only the server credentials are built here. Transport.client builds the credentials for each dialed link.
 	if c.TLS != nil {
-		accepting := c.TLS.Clone()
-		// Add the ALPN protocol "h2" here, because gRPC 1.66 adds it only if GetConfigForClient is nil.
-		if !slices.Contains(accepting.NextProtos, "h2") {
-			accepting.NextProtos = append(slices.Clone(accepting.NextProtos), "h2")
-		}
-		c.ServerCredentials = credentials.NewTLS(guard.TLS(endpoint.AcceptTLS(accepting)))
+		c.ServerCredentials = credentials.NewTLS(guard.TLS(endpoint.AcceptTLS(c.TLS)))
 		if c.AllowPlaintext {
 			c.ServerCredentials = optionalTLS{c.ServerCredentials}
 		}

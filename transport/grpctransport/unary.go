@@ -16,9 +16,6 @@ import (
 // handleUnary is the handler for the unary method Gossip. Like a generated handler, it must decode the request and
 // call the interceptor itself.
 func (t *Transport) handleUnary(_ any, ctx context.Context, decode func(any) error, intercept grpc.UnaryServerInterceptor) (any, error) {
-	if err := checkMethod(ctx); err != nil {
-		return nil, err
-	}
 	in := &frame{Message: requestType}
 	if !grpc.EnableTracing {
 		defer in.Reset()
