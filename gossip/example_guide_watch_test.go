@@ -14,7 +14,7 @@ import (
 // A watch keeps a map in sync with the entries under a prefix, including deletions and expirations.
 func Example_watches() {
 	follow := func(ctx context.Context, node gossip.Watcher, changed func(loads map[string]string)) error {
-		events, err := node.Watch(ctx, "load:", &gossip.WatchOptions{Prefix: true})
+		events, err := node.Watch(ctx, "load:", nil)
 		if err != nil {
 			return err
 		}

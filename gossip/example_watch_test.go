@@ -30,7 +30,7 @@ func ExampleGossip_Watch() {
 	if err := g.Put(ctx, "load:1", []byte("0.7"), nil); err != nil {
 		panic(err)
 	}
-	events, err := g.Watch(ctx, "load:", &gossip.WatchOptions{Prefix: true})
+	events, err := g.Watch(ctx, "load:", nil)
 	if err != nil {
 		panic(err)
 	}

@@ -32,8 +32,8 @@ type Announcer interface {
 
 // A Watcher reports changes to entries.
 type Watcher interface {
-	// Watch follows the entries whose keys match pattern, which is a regular expression unless opts.Prefix is set.
-	// It yields the existing entries, and then their changes. See [Gossip.Watch].
+	// Watch follows the entries whose keys match pattern, which is a key prefix or a regular expression that
+	// begins with "^". It yields the existing entries, and then their changes. See [Gossip.Watch].
 	Watch(ctx context.Context, pattern string, opts *WatchOptions) (iter.Seq[Event], error)
 }
 

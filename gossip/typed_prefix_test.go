@@ -3,7 +3,9 @@ package gossip_test
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -158,6 +160,55 @@ func TestKeyEventSuffixOfOneKey(t *testing.T) {
 					t.Errorf("event of %v has suffix %q, want %q", tt.key, e.Suffix, tt.want)
 				}
 				break
+			}
+		}
+	})
+}
+
+// TestSuffixWithColonHasNoFamily checks that the tenant "acme:eu" can neither see nor change a key of the tenant "acme".
+func TestSuffixWithColonHasNoFamily(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, ctx := start(t, config(net, 1)), t.Context()
+		role := gossip.NewKey("role", gossip.JSON[string](), nil)
+		victim, tenant := role.For("acme").For("eu:ann"), role.For("acme:eu")
+		nodetest.Must(t, victim.Put(ctx, g, "viewer", nil))
+		nodetest.Must(t, tenant.Put(ctx, g, "a last suffix may have a colon", nil))
+
+		user := tenant.For("ann")
+		errs := map[string]error{
+			"Put":          user.Put(ctx, g, "admin", nil),
+			"Put, deeper":  user.For("x").Put(ctx, g, "admin", nil),
+			"Put, in turn": role.For("eu").For("a:b").For("c").Put(ctx, g, "admin", nil),
+			"Remove":       user.Remove(ctx, g, nil),
+			"ShowAsJSON":   user.ShowAsJSON(g),
+			"SetAll":       tenant.SetAll(ctx, g, maps.All(map[string]gossip.KeyInfo[string]{"ann": {Value: "admin"}})),
+			"ReadFamily":   nil,
+		}
+		_, errs["Announce"] = user.Announce(ctx, g, "admin")
+		_, errs["Read"] = user.Read(g)
+		_, errs["WaitFor"] = user.WaitFor(ctx, g, nil)
+		_, errs["Follow"] = user.Follow(ctx, g, nil)
+		_, errs["FollowFamily"] = tenant.FollowFamily(ctx, g, nil)
+		_, errs["View"] = tenant.View(g, nil)
+		for suffix, info := range tenant.ReadFamily(g) {
+			errs["ReadFamily"] = info.Err
+			if suffix != "" || info.Info.Value != nil {
+				t.Errorf("ReadFamily yields %q with %q", suffix, info.Info.Value)
+			}
+		}
+		for call, err := range errs {
+			if !errors.Is(err, gossip.ErrBadKey) || !strings.Contains(err.Error(), "url.QueryEscape") {
+				t.Errorf("%s: %v, want ErrBadKey with advice", call, err)
+			}
+		}
+		if suffix, ok := tenant.Suffix(victim.String()); ok {
+			t.Errorf("Suffix(%q) = %q, want none", victim, suffix)
+		}
+
+		// The last Key is the error's advice for keys that are already stored.
+		for _, k := range []gossip.Key[string]{victim, role.For("acme:eu:ann"), role.For("acme").For("eu").For("ann")} {
+			if got, err := k.Read(g); got != "viewer" || err != nil {
+				t.Errorf("Read of %v = %q, %v, want viewer", k, got, err)
 			}
 		}
 	})

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -267,7 +269,7 @@ func TestWatchErrors(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := g.Watch(t.Context(), "(", nil); !errors.Is(err, gossip.ErrConfig) {
+		if _, err := g.Watch(t.Context(), "^(", nil); !errors.Is(err, gossip.ErrConfig) {
 			t.Errorf("Watch of a bad pattern = %v, want ErrConfig", err)
 		}
 		if _, err := g.Watch(t.Context(), "(", &gossip.WatchOptions{Prefix: true}); err != nil {
@@ -323,5 +325,53 @@ func TestWatchEnds(t *testing.T) {
 		})
 		stopped.want(t, "updated k=v2")
 		stopped.wantEnd(t) // blocks until the node stops
+	})
+}
+
+func TestWatchTakesTextAsText(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := start(t, config(net, 1))
+		for _, key := range []string{"load:1", "download:1", "^load:2", "user:ann+x@a.example:t", "user:bob:t", "user:.*:t"} {
+			nodetest.Must(t, g.Put(t.Context(), key, nil, nil))
+		}
+		for _, tt := range []struct {
+			pattern  string
+			isPrefix bool
+			want     []string // nil if the pattern is refused
+		}{
+			{pattern: "load:", want: []string{"load:1"}},
+			{pattern: "^(down)?load:", want: []string{"download:1", "load:1"}},
+			{pattern: "^load:", isPrefix: true, want: []string{"^load:2"}},
+			{pattern: "user:.*:"},
+			{pattern: "user:.*:", isPrefix: true, want: []string{"user:.*:t"}},
+			{pattern: "user:ann+x@a.example:"},
+			{pattern: "user:ann+x@a.example:", isPrefix: true, want: []string{"user:ann+x@a.example:t"}},
+			{pattern: "user:|load:"},
+			{pattern: "load:*"},
+			{pattern: ":1$"},
+		} {
+			opts := &gossip.WatchOptions{Prefix: tt.isPrefix}
+			batches, err := g.WatchBatches(t.Context(), tt.pattern, opts)
+			if tt.want == nil {
+				_, single := g.Watch(t.Context(), tt.pattern, opts)
+				for _, err := range []error{err, single} {
+					if !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), "Prefix") || !strings.Contains(err.Error(), `"^"`) {
+						t.Errorf("watch %q: %v, want ErrConfig that names both remedies", tt.pattern, err)
+					}
+				}
+				continue
+			}
+			nodetest.Must(t, err)
+			var got []string
+			for batch := range batches {
+				for _, e := range batch {
+					got = append(got, e.Key)
+				}
+				break
+			}
+			if !slices.Equal(got, tt.want) {
+				t.Errorf("watch %q with Prefix %v yields %q, want %q", tt.pattern, tt.isPrefix, got, tt.want)
+			}
+		}
 	})
 }

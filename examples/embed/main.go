@@ -29,7 +29,7 @@ func serve(ctx context.Context, out io.Writer, name, listen string, seeds []stri
 	if err := node.Put(ctx, "load:"+name, []byte("0.7"), &gossip.WriteOptions{TTL: time.Hour}); err != nil {
 		return err
 	}
-	events, err := node.Watch(ctx, "load:", &gossip.WatchOptions{Prefix: true})
+	events, err := node.Watch(ctx, "load:", nil)
 	if err != nil {
 		return err
 	}

@@ -81,7 +81,7 @@ func (r *roster) count(room string) int {
 // visits and absences are skipped.
 func (r *roster) follow(ctx context.Context, node *grapevine.Node, report func(roomChange)) error {
 	// Without the option Every, a watch merges the changes of a key instead of dropping any.
-	watch, err := node.WatchBatches(ctx, "room:", &gossip.WatchOptions{Prefix: true})
+	watch, err := node.WatchBatches(ctx, "room:", nil)
 	if err != nil {
 		return err
 	}

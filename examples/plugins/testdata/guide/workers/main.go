@@ -46,7 +46,7 @@ func main() {
 
 	_, err = node.Announce(ctx, "online:"+name, nil)
 	check(err)
-	events, err := node.Watch(ctx, "online:", &gossip.WatchOptions{Prefix: true})
+	events, err := node.Watch(ctx, "online:", nil)
 	check(err)
 	for e := range events { // ends with ctx
 		fmt.Println(e.Kind, e.Key)
