@@ -2,9 +2,13 @@ package grapevine
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/platform/localhttp"
 )
 
 // ReadyHandler returns the readiness probe of n. It responds with status 200 if n.CheckReady returns nil, and
@@ -14,13 +18,21 @@ import (
 // "?bootstrap" or "?bootstrap=true" calls [gossip.Gossip.Bootstrap], and responds with 202. A request with
 // "?bootstrap=false" is an ordinary probe. A value that [strconv.ParseBool] rejects gets status 400.
 //
-// Serve the handler on a private port. A bootstrap can lose data, and the reason can contain keys and the addresses
-// of other nodes. A load balancer is no protection, because some send requests to all servers if none is ready.
-// Because of those load balancers, also answer 503 on the public port while n.CheckReady fails, as the example
-// does.
+// A bootstrap can lose data, and the reason can name keys and other nodes, so only local requests get either. Any other
+// request gets the same status for a probe, but no reason, and status 403 for a bootstrap. A request is local if it
+// meets these conditions, as those of curl on the node's machine, kubectl exec and kubectl port-forward do:
+//
+//   - It arrives over a Unix socket, or over loopback with "localhost" or a loopback address as its Host.
+//   - It shows no sign of a proxy: a header such as Forwarded, X-Forwarded-For or Via, or the protocol HTTP/1.0. A proxy
+//     on the node's machine that leaves no such sign makes its clients local, so let it add X-Forwarded-For.
+//   - No browser has sent it for a page of another origin; see [http.CrossOriginProtection].
+//
+// Some load balancers send requests to all servers if none is ready. Therefore also answer other requests with 503 while
+// n.CheckReady fails, as the example does.
 func ReadyHandler(n *Node) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		action, status := n.CheckReady, http.StatusOK
+		notLocal := localhttp.Check(r)
 		if query := r.URL.Query(); query.Has("bootstrap") {
 			switch bootstrap, err := strconv.ParseBool(cmp.Or(query.Get("bootstrap"), "true")); {
 			case err != nil:
@@ -30,16 +42,23 @@ func ReadyHandler(n *Node) http.Handler {
 				w.Header().Set("Allow", http.MethodPost)
 				http.Error(w, "a bootstrap requires the method POST", http.StatusMethodNotAllowed)
 				return
+			case bootstrap && notLocal != nil:
+				http.Error(w, fmt.Sprintf("bootstrap refused: %v; %s", notLocal, localhttp.Remedy), http.StatusForbidden)
+				return
 			case bootstrap:
 				action, status = n.Bootstrap, http.StatusAccepted
 			}
 		}
 		w.Header().Set("Cache-Control", "no-store")
-		if err := action(); err != nil {
+		switch err := action(); {
+		case err == nil:
+			w.WriteHeader(status)
+		case notLocal != nil:
+			http.Error(w, fmt.Sprintf("%v: the reason is hidden, because %v; to see it, %s", gossip.ErrNotReady, notLocal, localhttp.Remedy),
+				http.StatusServiceUnavailable)
+		default:
 			how := "bootstrap one of its nodes with POST " + r.URL.EscapedPath() + "?bootstrap"
 			http.Error(w, strings.Replace(err.Error(), "bootstrap one of its nodes", how, 1), http.StatusServiceUnavailable)
-			return
 		}
-		w.WriteHeader(status)
 	})
 }

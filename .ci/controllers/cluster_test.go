@@ -2,7 +2,6 @@ package controllers
 
 import (
 	"fmt"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -168,8 +167,8 @@ func (c *cluster) checkWaiting(d time.Duration) (waiting pod, reason error) {
 		}
 	}
 	await(c.t, "a probe that says why the pod waits", func() error {
-		_, reason = fetch(clientFor("tcp", waiting.Status.PodIP+c.workload.reasonPort), "GET", "http://pod"+c.workload.reasonPath, "")
-		if !hasStatus(reason, http.StatusServiceUnavailable) || !strings.Contains(reason.Error(), c.workload.reason) {
+		reason = c.kubelet.curl(waiting, "GET", c.workload.reasonPort+c.workload.reasonPath)
+		if text := fmt.Sprint(reason); !strings.Contains(text, "error: 503") || !strings.Contains(text, c.workload.reason) {
 			return fmt.Errorf("got %v, want status 503 with %q", reason, c.workload.reason)
 		}
 		return nil

@@ -2,7 +2,9 @@ package controllers
 
 import (
 	"cmp"
+	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -145,4 +147,15 @@ func (k *kubelet) exec(p pod, args ...string) (string, error) {
 	s := k.workers[p.Metadata.UID].sandbox.Load()
 	k.mu.Unlock()
 	return output(s.command(nil, args...))
+}
+
+// curl sends a request to a port on the loopback interface of a running pod, as curl does through kubectl port-forward. The
+// error for a status of 400 or more contains the status and the response.
+func (k *kubelet) curl(p pod, method, portAndPath string) error {
+	k.mu.Lock()
+	s := k.workers[p.Metadata.UID].sandbox.Load()
+	k.mu.Unlock()
+	_, err := output(exec.Command("nsenter", fmt.Sprint("--target=", s.cmd.Process.Pid), "--net",
+		"curl", "-sS", "--fail-with-body", "--noproxy", "*", "--max-time", "60", "-X", method, "http://127.0.0.1"+portAndPath))
+	return err
 }

@@ -35,7 +35,7 @@ type workload struct {
 
 var service = &workload{
 	name: "service", manifest: "examples/service/kubernetes.yaml", object: "deployment/jobs", image: "jobs", choice: "-bootstrap",
-	reasonPort: ":9090", reasonPath: "/ready", reason: "not ready: ", hasSurge: true, hasPreStop: true,
+	reasonPort: ":9090", reasonPath: "/ready", reason: "POST /ready?bootstrap", hasSurge: true, hasPreStop: true,
 	write: func(_ *cluster, to pod, n int) error {
 		_, err := fetch(clientFor("tcp", to.Status.PodIP+":8080"), "POST", fmt.Sprint("http://jobs/jobs/", n), "")
 		return err
@@ -51,7 +51,7 @@ var service = &workload{
 		return nil
 	},
 	bootstrap: func(c *cluster, p pod) {
-		c.kubectl("create", "--raw", c.kubelet.podPath(p.Metadata.Name)+":9090/proxy/ready?bootstrap", "-f", "/dev/null")
+		must(c.t, c.kubelet.curl(p, "POST", ":9090/ready?bootstrap"))
 	},
 }
 

@@ -28,7 +28,7 @@ func BenchmarkPage(b *testing.B) {
 		b.Run(target[1:], func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", target, nil))
+				h.ServeHTTP(httptest.NewRecorder(), localRequest(target))
 			}
 		})
 	}

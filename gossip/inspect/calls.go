@@ -62,7 +62,7 @@ func (h *handler) callCounts(c calls.Counts) callCounts {
 		mayQuoteValue := errors.As(err, new(*calls.HandlerError)) || errors.Is(err, calls.ErrBadRequest) ||
 			errors.As(err, new(*gossip.EncodeError)) || errors.As(err, new(*gossip.DecodeError))
 		if !mayQuoteValue || len(h.opts.HideValues) == 0 {
-			shown.LastFailure = short(400, err.Error())
+			shown.LastFailure = h.private(short(400, err.Error()))
 		}
 	}
 	return shown

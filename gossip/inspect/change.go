@@ -32,6 +32,11 @@ type Action struct {
 // maxBody is the maximum size of a POST request body, in bytes.
 const maxBody = 1 << 20
 
+// writeTimeout limits the wait for the node to accept or refuse a write. A node that is not running yet does neither.
+const writeTimeout = 10 * time.Second
+
+var errWriteTimeout = fmt.Errorf("the node has not accepted the change within %v, but may still do so", writeTimeout)
+
 // A statusError rejects a request with a specific HTTP status code.
 type statusError struct {
 	error
@@ -56,7 +61,7 @@ func (h *handler) post(w http.ResponseWriter, r *http.Request) {
 		// user to submit.
 		r.Body = http.NoBody
 	}
-	h.respond(w, r, status, "text/html; charset=utf-8", h.page(r, err.Error()))
+	h.respond(w, r, status, "text/html; charset=utf-8", h.forClient(r).page(r, err.Error()))
 }
 
 // change performs the write, delete or action that a POST request asks for. It returns the relative URL of the page
@@ -75,6 +80,8 @@ func (h *handler) change(r *http.Request) (location string, err error) {
 		return "", statusError{err, http.StatusBadRequest}
 	}
 	form := r.PostForm
+	ctx, cancel := context.WithTimeoutCause(r.Context(), writeTimeout, errWriteTimeout)
+	defer cancel()
 	switch {
 	case form.Has("act"): // a node ID and an action name, as in "3 Stop"
 		node, name, _ := strings.Cut(form.Get("act"), " ")
@@ -86,7 +93,7 @@ func (h *handler) change(r *http.Request) (location string, err error) {
 			part = "#network"
 		}
 		at.Del("key")
-		return "./?" + at.Encode() + part, h.delete(key)
+		return "./?" + at.Encode() + part, h.delete(ctx, key)
 	case form.Has("value"):
 		var ttl time.Duration
 		if text := strings.ReplaceAll(form.Get("ttl"), " ", ""); text != "" {
@@ -95,7 +102,7 @@ func (h *handler) change(r *http.Request) (location string, err error) {
 			}
 		}
 		key, value := form.Get("key"), strings.ReplaceAll(form.Get("value"), "\r\n", "\n") // browsers send line breaks as CRLF
-		return "./?key=" + url.QueryEscape(key) + "#info", h.g.AddInfo(key, []byte(value), ttl)
+		return "./?key=" + url.QueryEscape(key) + "#info", h.g.Put(ctx, key, []byte(value), &gossip.WriteOptions{TTL: ttl})
 	}
 	return "", errors.New("the form has no value, delete or act field")
 }
@@ -119,7 +126,7 @@ func inHours(text string) string {
 // delete deletes the entry under key. If the entry is a failed member's descriptor (the entry that makes a node a
 // member) and the History has a members.View, delete calls View.Forget instead. That removes the member from the list
 // even if its descriptor has already expired.
-func (h *handler) delete(key string) error {
+func (h *handler) delete(ctx context.Context, key string) error {
 	id, isDescriptor := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":")
 	if view := h.opts.History.members(); view != nil && isDescriptor && gossip.NodeID(id) != h.g.GetNodeID() {
 		if m, _ := view.Member(gossip.NodeID(id)); m.State == members.StateFailed {
@@ -128,7 +135,13 @@ func (h *handler) delete(key string) error {
 			}
 		}
 	}
-	return h.g.Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true})
+	if err := h.g.Delete(ctx, key, nil); err != nil {
+		return err
+	}
+	if _, err := h.g.GetInfo(key); err == nil && syskeys.IsReserved(key) {
+		return fmt.Errorf("the node keeps %q, because the cluster depends on it", key)
+	}
+	return nil
 }
 
 // crossOriginError explains why r failed the cross-origin check. If the cause could be a reverse proxy that

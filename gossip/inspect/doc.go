@@ -49,15 +49,25 @@
 //
 // # Security
 //
-// The page reveals the cluster's keys, values, addresses and metadata, and the errors of calls. As with profiles,
-// serve it only where operators alone can reach it. Use [Options.HideValues] to keep sensitive values off the
-// page.
+// The page shows entries only to local requests, and to those that [Options.Allow] accepts. A request is local if it arrives
+// over loopback or a Unix socket, and not through a proxy or on behalf of another site, as with a browser or curl on the
+// node's machine, kubectl port-forward or an SSH tunnel. The documentation of grapevine.ReadyHandler has the exact rules.
+//
+// Any other client sees the verdict, the members with their names and addresses, the links, the calls and the counters. It
+// sees no values and no metadata. It sees no keys either, because a key often contains a session token or the name of a user.
+// For the same reason, key prefixes, the names of topics and callbacks, and the text of errors appear as "(hidden)". The
+// endpoints infos.json and info.json answer such a client with status 403.
+//
+// Use [Options.HideValues] to hide values from all clients.
 //
 // The page is read-only unless [Options.Allow] is set. With Allow, it has forms to write and delete entries, and a
 // button for each of [Options.Actions]. Scripts can post the same forms:
 //
 //	curl -d key=flag:checkout -d value=on -d ttl=24h http://127.0.0.1:8080/debug/gossip/
 //	curl -d delete=flag:checkout http://127.0.0.1:8080/debug/gossip/
+//
+// The response is a redirect once the node has accepted the change. If the node refuses it, for example because it is full, the
+// response has status 422 and gives the reason.
 //
 // Cross-origin browser requests are rejected. Behind a reverse proxy, you may need to list the proxy's origin in
 // [Options.TrustedOrigins]. The origin check does not stop DNS rebinding, in which a hostile site points one of its

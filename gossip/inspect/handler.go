@@ -7,6 +7,7 @@ import (
 	"embed"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"path"
@@ -16,19 +17,23 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/platform/localhttp"
 )
 
 // Options configures a [Handler]. A nil *Options is equivalent to the zero value.
 type Options struct {
-	// HideValues lists key prefixes, such as "secret:", whose values must not be shown. The page and the JSON still
-	// list the keys, but omit the values and their sizes. The empty prefix hides all values. Member names and
-	// addresses are always shown. The prefix "node:" hides the members' metadata. With any prefix, the page also omits
-	// the text of the errors that call handlers and codecs return, because it may quote a value.
+	// HideValues lists key prefixes, such as "secret:", whose values no client may see, not even a local one. The page and
+	// the JSON still list the keys, but omit the values and their sizes. The empty prefix hides all values. The prefix "node:"
+	// hides the members' metadata. With any prefix, the page also omits the text of the errors that call handlers and codecs
+	// return, because it may quote a value.
 	HideValues []string
 
-	// Allow reports whether a request may write and delete entries and use Actions. If Allow is nil, the page is
-	// read-only. It is called for each request, possibly concurrently. A cross-origin POST, or one with a body over
-	// 1 MiB, is rejected regardless of Allow.
+	// Allow reports whether a request may write and delete entries, use Actions, and see the entries although it is not
+	// local. If Allow is nil, the page is read-only, and shows entries only to local requests; see "Security" in the package
+	// documentation. To let a client read but not write, accept only its GET requests.
+	//
+	// Allow is called for each request, possibly concurrently. A cross-origin POST, or one with a body over 1 MiB, is rejected
+	// regardless of Allow.
 	Allow func(*http.Request) bool
 
 	// TrustedOrigins lists additional origins, such as "http://ops.example", at which browsers reach the page. An
@@ -94,6 +99,31 @@ type handler struct {
 	turn    chan struct{} // semaphore that lets one request at a time read the node's entries
 
 	crossOrigin *http.CrossOriginProtection // rejects cross-origin POST requests
+
+	// These fields are set only in the copy that forClient makes for one request.
+	isAllowed   bool   // Options.Allow accepts the request
+	restriction string // why the client may see neither keys nor values, and what to do; "" if it may see them
+}
+
+// forClient returns a copy of h that shows only what the client of r may see.
+func (h *handler) forClient(r *http.Request) *handler {
+	c := *h
+	c.isAllowed = h.allow(r)
+	if err := localhttp.Check(r); err != nil && !c.isAllowed {
+		c.restriction = fmt.Sprintf("Keys, values and the text of errors are hidden, because %v. To see them, %s, "+
+			"or accept the request in inspect.Options.Allow.", err, localhttp.Remedy)
+		c.opts.HideValues = []string{""}
+	}
+	return &c
+}
+
+// private returns text, which may contain a key or a value, or a placeholder if the client may see neither. Keys are as
+// secret as values, because they often contain a session token or the name of a user.
+func (h *handler) private(text string) string {
+	if h.restriction != "" && text != "" {
+		return "(hidden)"
+	}
+	return text
 }
 
 //go:embed page.html page.css page.js icon.svg
@@ -130,6 +160,11 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if kind := contentTypes[name]; kind != "" {
 		text, err := assets.ReadFile(name)
 		send(w, r, http.StatusOK, kind, text, err)
+		return
+	}
+	h = h.forClient(r)
+	if h.restriction != "" && (name == "infos.json" || name == "info.json") {
+		http.Error(w, h.restriction, http.StatusForbidden)
 		return
 	}
 	var body func(r *http.Request) (text []byte, err error)

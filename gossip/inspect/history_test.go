@@ -223,8 +223,8 @@ func TestDeletingLiveDescriptor(t *testing.T) {
 		pass(time.Second)
 		before, _ := view.Member(2)
 		h := inspect.Handler(g, &inspect.Options{History: history, Allow: allowAll})
-		if w := post(h, "/", url.Values{"delete": {"node:2"}}); w.Code != http.StatusSeeOther {
-			t.Errorf("delete: %d %s", w.Code, errorText(w))
+		if w := post(h, "/", url.Values{"delete": {"node:2"}}); w.Code != http.StatusUnprocessableEntity {
+			t.Errorf("delete: %d %s, want a refusal", w.Code, errorText(w))
 		}
 		pass(2 * time.Second)
 		if after, ok := view.Member(2); !ok || !after.Since.Equal(before.Since) {

@@ -59,7 +59,7 @@ type info struct {
 }
 
 type value struct {
-	Hidden bool   `json:"hidden,omitempty"` // the value matches Options.HideValues; all other fields are zero
+	Hidden bool   `json:"hidden,omitempty"` // the client may not see the value; all other fields are zero
 	Size   int    `json:"size"`             // size of the whole value, in bytes
 	Text   string `json:"text,omitempty"`   // the value, if it is printable; otherwise Bytes holds the value
 	Bytes  []byte `json:"raw_bytes,omitempty"`

@@ -49,11 +49,18 @@ func start(t *testing.T, net *gossiptest.Network, id gossip.NodeID) (g *gossip.G
 	return g, stop
 }
 
-// get returns the response to a GET request.
+// localRequest returns a GET request from the node's own machine.
+func localRequest(target string) *http.Request {
+	r := httptest.NewRequest(http.MethodGet, target, nil)
+	r.RemoteAddr, r.Host = "127.0.0.1:5000", "localhost"
+	return r
+}
+
+// get returns the response to a local GET request.
 func get(t *testing.T, h http.Handler, target string) *httptest.ResponseRecorder {
 	t.Helper()
 	w := httptest.NewRecorder()
-	h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, target, nil))
+	h.ServeHTTP(w, localRequest(target))
 	return w
 }
 

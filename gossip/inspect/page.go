@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 var page = template.Must(template.New("page.html").Funcs(template.FuncMap{
@@ -48,10 +49,10 @@ type pageData struct {
 }
 
 // page returns a function that renders the page. If errText is not empty, the page shows it as an error message.
-// Because the returned functions run one at a time (see handler.respond), page calls Options.Allow and
-// Options.Nodes itself, so that a slow callback does not delay other requests.
+// Because the returned functions run one at a time (see handler.respond), page calls Options.Nodes itself,
+// so that a slow callback does not delay other requests. h must be a result of forClient.
 func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]byte, error) {
-	data := pageData{Error: errText, Allowed: h.allow(r), PageOf: h.opts.PageOf}
+	data := pageData{Error: errText, Allowed: h.isAllowed, PageOf: h.opts.PageOf}
 	if data.PageOf == nil {
 		data.PageOf = func(gossip.NodeID) string { return "" }
 	}
@@ -73,7 +74,10 @@ func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]b
 		data.Key, data.Brief, data.Submitted = r.FormValue("key"), r.FormValue("infos") == "no", r.PostForm
 		data.Address = data.At()
 		data.State = h.state()
-		data.Route = h.route(data.Key, data.State.Node.ID, nodes)
+		// The route of an entry would reveal that its key exists.
+		if _, isMember := syskeys.ParseNode(data.Key, gossip.KeyNodeIDPrefix+":"); isMember || h.restriction == "" {
+			data.Route = h.route(data.Key, data.State.Node.ID, nodes)
+		}
 		data.Diagram = draw(connect(&data.State, nodes), data.Route)
 		data.Partial = nodes == nil && len(data.Diagram.Dots) > 2
 		data.Members = data.State.Members.find(data.Filter)
@@ -83,7 +87,7 @@ func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]b
 				data.Meta = h.meta(data.Selected, gossip.MaxMeta)
 			}
 		}
-		if !data.Brief {
+		if !data.Brief && h.restriction == "" {
 			data.Infos = h.bothLists(data.Query, data.After)
 			if e, err := h.explain(data.Key); err == nil {
 				data.Info, data.Edit = &e, e.fields()

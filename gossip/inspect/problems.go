@@ -19,7 +19,7 @@ func (h *handler) reportedProblems() (all []warning) {
 	for _, p := range problems {
 		headline := strings.ToUpper(p.Text[:1]) + p.Text[1:]
 		if p.Subject != "" {
-			headline += ": " + short(60, p.Subject)
+			headline += ": " + h.private(short(60, p.Subject))
 		}
 		detail := fmt.Sprintf("This happened once, %s ago.", ago((now - p.Last).Seconds()))
 		if p.Count > 1 {
@@ -27,7 +27,7 @@ func (h *handler) reportedProblems() (all []warning) {
 				count(p.Count), ago(max(1, (now-p.First).Seconds())), ago((now - p.Last).Seconds()))
 		}
 		if p.Cause != nil {
-			detail += " Cause: " + short(400, p.Cause.Error()) + "."
+			detail += " Cause: " + h.private(short(400, p.Cause.Error())) + "."
 		}
 		all = append(all, warning{headline + ".", strings.TrimSpace(detail + " " + p.Advice)})
 	}

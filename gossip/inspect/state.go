@@ -23,6 +23,9 @@ type state struct {
 	Unreachable []attempt  `json:"unreachable"`
 	Members     memberList `json:"members"`
 
+	// Restriction says why keys, values and the text of errors are hidden from this client, if they are.
+	Restriction string `json:"restriction,omitempty"`
+
 	// PlaintextLinks corresponds to Status.PlaintextLinks.
 	PlaintextLinks []plaintextLink `json:"plaintext_links,omitempty"`
 
@@ -147,7 +150,7 @@ type attempt struct {
 func (h *handler) state() state {
 	status := h.g.Status()
 	s := state{
-		Time: h.g.Clock().Now(),
+		Time: h.g.Clock().Now(), Restriction: h.restriction,
 		Node: node{
 			ID: status.NodeID, Name: h.g.NodeName(status.NodeID), Zone: status.Zone, Cluster: status.ClusterID,
 			Ready: status.Ready, Partitioned: status.Partitioned, CaughtUp: status.CaughtUp,
@@ -160,21 +163,21 @@ func (h *handler) state() state {
 	s.Usage, s.reported = h.usage(status), h.reportedProblems()
 	s.pauses, s.dropsLargePackets = hook.Of(h.g).Pauses(), hook.Of(h.g).DropsLargePackets()
 	s.Node.Paused = s.pauses.IsRecovering
-	s.retention, s.withdrawalRetention, s.busyPrefix = status.Retention, status.WithdrawalRetention, status.BusyPrefix
+	s.retention, s.withdrawalRetention, s.busyPrefix = status.Retention, status.WithdrawalRetention, h.private(status.BusyPrefix)
 	if id := status.Lag.Peer; id != 0 {
 		s.Node.LagPeer = label(id, h.g.NodeName(id))
 	}
 	if err := h.g.CheckReady(); err != nil {
-		s.Node.NotReady = strings.TrimPrefix(err.Error(), gossip.ErrNotReady.Error()+": ")
+		s.Node.NotReady = h.private(strings.TrimPrefix(err.Error(), gossip.ErrNotReady.Error()+": "))
 	}
 	if status.StoreError != nil {
-		s.Node.StoreError = status.StoreError.Error()
+		s.Node.StoreError = h.private(status.StoreError.Error())
 	}
 	if status.AddressError != nil {
-		s.Node.AddressError = status.AddressError.Error()
+		s.Node.AddressError = h.private(status.AddressError.Error())
 	}
 	if err := transport.CheckTLS(h.opts.TLS); err != nil {
-		s.Node.Certificate = err.Error()
+		s.Node.Certificate = h.private(err.Error())
 	}
 	if _, err := h.g.GetInfo(gossip.MakeNodeIDKey(status.NodeID)); err != nil {
 		// The node's own descriptor is missing. If the node has an ID and has started, it must have left, because
@@ -193,15 +196,15 @@ func (h *handler) state() state {
 		s.PlaintextLinks = append(s.PlaintextLinks, plaintextLink{p.NodeID, p.Name, p.Addr.String()})
 	}
 	for _, a := range status.Attempts {
-		s.Attempts = append(s.Attempts, attempt{Target: cmp.Or(a.Resolver, a.Addr.String()), Time: a.At, Why: a.Why})
+		s.Attempts = append(s.Attempts, attempt{Target: cmp.Or(h.private(a.Resolver), a.Addr.String()), Time: a.At, Why: h.private(a.Why)})
 	}
 	for _, a := range status.Unreachable {
-		s.Unreachable = append(s.Unreachable, attempt{label(a.Node, h.g.NodeName(a.Node)), a.Addr.String(), a.At, a.Why})
+		s.Unreachable = append(s.Unreachable, attempt{label(a.Node, h.g.NodeName(a.Node)), a.Addr.String(), a.At, h.private(a.Why)})
 	}
 	all := h.g.Callbacks()
 	for i, c := range all {
 		if i < maxCallbacks {
-			s.Callbacks = append(s.Callbacks, callback{c.Name, c.Behind.Seconds()})
+			s.Callbacks = append(s.Callbacks, callback{h.private(c.Name), c.Behind.Seconds()})
 		} else {
 			s.MoreCallbacks++
 			if c.Behind.Seconds() >= slowCallbackLag {

@@ -80,5 +80,8 @@ func (h *handler) topics(now time.Time) topicList {
 		list.List = list.List[:maxTopics]
 	}
 	slices.SortFunc(list.List, func(a, b topic) int { return cmp.Compare(a.Name, b.Name) })
+	for i := range list.List {
+		list.List[i].Name = h.private(list.List[i].Name)
+	}
 	return list
 }

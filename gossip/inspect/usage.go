@@ -54,7 +54,7 @@ func (h *handler) usage(s gossip.Status) usage {
 		u.Writers = append(u.Writers, writerUsage{w.NodeID, w.Name, w.Infos, uint64(w.Bytes), w.Hidden})
 	}
 	for _, p := range largest.Prefixes {
-		u.Prefixes = append(u.Prefixes, prefixUsage{p.Prefix, p.Infos, uint64(p.Bytes)})
+		u.Prefixes = append(u.Prefixes, prefixUsage{h.private(p.Prefix), p.Infos, uint64(p.Bytes)})
 	}
 	return u
 }

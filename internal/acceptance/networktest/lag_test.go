@@ -48,8 +48,9 @@ func neverBehind(t *testing.T, all ...*server) {
 // wantVerdict checks that the verdict of the live page, with its details, contains each of the texts.
 func (p *server) wantVerdict(t *testing.T, texts ...string) {
 	t.Helper()
-	w := httptest.NewRecorder()
-	inspect.Handler(p.Gossip, nil).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/state.json", nil))
+	r, w := httptest.NewRequest(http.MethodGet, "http://localhost/state.json", nil), httptest.NewRecorder()
+	r.RemoteAddr = "127.0.0.1:5000"
+	inspect.Handler(p.Gossip, nil).ServeHTTP(w, r)
 	var state struct{ Verdict json.RawMessage }
 	must(t, json.Unmarshal(w.Body.Bytes(), &state))
 	for _, text := range texts {

@@ -61,8 +61,9 @@ func TestStalledStoreIsAnError(t *testing.T) {
 				if len(log.Records("failed to persist entries", slog.LevelError)) == 0 {
 					t.Errorf("the log has no error:\n%s", log)
 				}
-				page := httptest.NewRecorder()
-				inspect.Handler(g, nil).ServeHTTP(page, httptest.NewRequest("GET", "http://localhost/", nil))
+				request, page := httptest.NewRequest("GET", "http://localhost/", nil), httptest.NewRecorder()
+				request.RemoteAddr = "127.0.0.1:5000"
+				inspect.Handler(g, nil).ServeHTTP(page, request)
 				if !strings.Contains(page.Body.String(), "the store has stalled") {
 					t.Errorf("the page does not show the stall:\n%s", page.Body)
 				}
