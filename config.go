@@ -23,7 +23,8 @@ import (
 // DefaultPort is the TCP port that a node listens on if [Config.Listen] is empty.
 const DefaultPort = 7946
 
-// Config configures a [Node]. Only Cluster is required.
+// Config configures a [Node]. Cluster is required. So is Keys or TLS, unless the node listens only on loopback or on a
+// Unix socket.
 type Config struct {
 	// Cluster is the name of the cluster. It is required, and has no default. Nodes with different names refuse
 	// each other, which keeps two clusters from merging when an address is reused.
@@ -50,14 +51,16 @@ type Config struct {
 
 	// Listen is the address to listen on. The default is ":7946". The forms are "host:port", ":port" for all
 	// interfaces, and "unix:" followed by a path. Port 0 picks a free port, which [Node.Addr] reports.
+	//
+	// An address that other machines can reach, including the default, requires Keys, TLS or AllowPlaintext.
 	Listen string
 
 	// Advertise is the address that other nodes dial. The default is the listening address. If the node listens on
 	// all interfaces, the default is the machine's private address, or its only address. The forms are "host:port",
 	// and "host" to use the listening port.
 	//
-	// Start logs a warning if the default is a guess or a loopback address. It also warns if the address is public
-	// and neither Keys nor TLS is set. If peers cannot dial the address, [gossip.Status.AddressError] says so.
+	// Start logs a warning if the default is a guess or a loopback address. If peers cannot dial the address,
+	// [gossip.Status.AddressError] says so.
 	Advertise string
 
 	// Seeds lists where to find other nodes. By default there are no seeds, and the node waits for other nodes to
@@ -75,25 +78,24 @@ type Config struct {
 	// Start, because the node that refuses it may belong to another cluster.
 	Seeds []string
 
-	// Keys holds secret keys that encrypt and authenticate all traffic. By default, with neither Keys nor TLS,
-	// traffic is not encrypted, and anyone who can reach the node can read and write entries.
+	// Keys holds secret keys that encrypt and authenticate all traffic. By default the node has no keys; see Listen.
 	//
-	// Each key must consist of at least 16 random bytes. The node uses the first key and accepts all of them; see
-	// [transport.Keyring] for key rotation. An empty key or an empty non-nil list is an error, so that an unset
-	// environment variable cannot turn encryption off.
+	// Each key must contain at least 16 random bytes, as the output of "openssl rand -base64 32" does. The node uses the
+	// first key and accepts all of them; see [transport.Keyring] for key rotation. An empty key or an empty non-nil list
+	// is an error, so that an unset environment variable cannot turn encryption off.
 	Keys [][]byte
 
 	// TLS encrypts and authenticates all traffic with certificates. By default the node uses no certificates.
-	// Create the value with [transport.LoadTLS]. TLS cannot be combined with Keys.
+	// Create the value with [transport.LoadTLS]. Any other configuration must verify the certificates of clients. TLS
+	// cannot be combined with Keys.
 	TLS *tls.Config
 
-	// AllowPlaintext lets a node with Keys or TLS also link to nodes that have neither. By default a node with Keys
-	// or TLS never dials or accepts a plaintext link. While any node has this setting, anyone who can reach that
-	// node can join the cluster, so the node logs a warning.
+	// AllowPlaintext lets anyone who can reach the node join the cluster, and read and write all entries. By default a
+	// node without Keys or TLS listens only on loopback or a Unix socket, and a node with them never uses a plaintext link.
 	//
-	// Use it to turn encryption on or off one node at a time. First restart every node with both the credentials
-	// and AllowPlaintext. Then restart every node without AllowPlaintext. To turn encryption off, also remove the
-	// credentials in that second round. [gossip.Status.PlaintextLinks] lists the links that are not encrypted yet.
+	// Set it alone on a network that you trust. Together with Keys or TLS, it turns encryption on or off one node at a
+	// time, and the node logs a warning. First restart every node with both the credentials and AllowPlaintext. Then
+	// restart every node with only one of the two. [gossip.Status.PlaintextLinks] lists the links that are not encrypted yet.
 	AllowPlaintext bool
 
 	// Dir is the directory in which the node persists its identity, the addresses of its peers, and the entries
@@ -228,15 +230,13 @@ func (c *Config) check() error {
 		"Config.WaitReady requires Seeds or Resolvers; a node that runs alone can list its own address")
 	if c.Keys != nil {
 		_, err := transport.NewKeyring(c.Keys...)
-		addIf(err != nil, "Config.Keys: %w", err)
+		addIf(err != nil, `Config.Keys: %w; make a key with "openssl rand -base64 32", and give that same key to all nodes`, err)
 	}
 	addIf(c.Keys != nil && c.TLS != nil, "Config.Keys and Config.TLS are mutually exclusive")
 	addIf(c.Transport != nil && (c.Listen != "" || c.Advertise != "" || c.Keys != nil || c.TLS != nil),
 		"Config.Transport cannot be combined with Listen, Advertise, Keys or TLS: configure the Transport instead")
 	addIf(c.AllowPlaintext && c.Transport != nil,
 		"Config.Transport cannot be combined with AllowPlaintext: set that option of the Transport instead")
-	addIf(c.AllowPlaintext && c.Transport == nil && c.Keys == nil && c.TLS == nil,
-		"Config.AllowPlaintext requires Keys or TLS: a node without them always uses plaintext")
 	addIf(c.Dir != "" && c.Store != nil, "Config.Dir and Config.Store are mutually exclusive")
 	addIf(len(c.Persist) > 0 && c.Dir == "" && c.Store == nil && c.Host == nil, "Config.Persist requires Dir or Store")
 	addIf(slices.Contains(c.Persist, ""), "Config.Persist contains an empty prefix")

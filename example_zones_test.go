@@ -10,7 +10,9 @@ import (
 
 // Nodes that know their availability zone send little traffic to other zones.
 func ExampleConfig_zone() {
-	cfg := grapevine.Config{Cluster: "production", Listen: ":7946", Seeds: []string{"gossip.example.com:7946"}}
+	cfg := grapevine.Config{Cluster: "production"}
+	cfg.Keys = [][]byte{[]byte(os.Getenv("CLUSTER_KEY"))}
+	cfg.Seeds = []string{"gossip.example.com:7946"}
 	cfg.Zone = "eu-west-1a"
 	node, err := grapevine.Start(context.Background(), cfg)
 	if err != nil {

@@ -120,7 +120,16 @@ func listen(c *Config) (transport.Transport, error) {
 		opts.TLS = keys.TLS()
 	}
 	t, err := streamtransport.Listen(c.listenAddress(), &opts)
-	if err != nil {
+	const otherwise = "\n\tor set Config.Listen to \"127.0.0.1:7946\" if all nodes run on this machine" +
+		"\n\tor set Config.AllowPlaintext if you trust everyone on the network"
+	switch { // the transport's advice names its own options, so replace it
+	case errors.Is(err, endpoint.ErrNoTLS):
+		return nil, fmt.Errorf("%w: listen on %q: %w\n\t%s\n\tthen pass it in the Config: %s%s", gossip.ErrConfig, c.listenAddress(),
+			endpoint.ErrNoTLS, endpoint.MakeKey, `Keys: [][]byte{[]byte(os.Getenv("CLUSTER_KEY"))}`, otherwise)
+	case errors.Is(err, endpoint.ErrAnyClient):
+		return nil, fmt.Errorf("%w: listen on %q: %w\n\tcreate Config.TLS with transport.LoadTLS, or set its ClientCAs, and its ClientAuth to "+
+			"tls.RequireAndVerifyClientCert%s", gossip.ErrConfig, c.listenAddress(), endpoint.ErrAnyClient, otherwise)
+	case err != nil:
 		return nil, fmt.Errorf("%s: %w", strings.Join(fields, " or "), err)
 	}
 	return t, nil
@@ -145,10 +154,6 @@ func (c *Config) warnAboutAddress(log *slog.Logger, name string, t transport.Tra
 			"set Config.Advertise, or start it after the network is up", "addr", at, nodelog.SelfNameKey, name)
 	case doubt != nil:
 		log.Warn("the advertised address is a guess; set Config.Advertise", "addr", at, "err", doubt, nodelog.SelfNameKey, name)
-	}
-	if endpoint.IsPublic(at.Addr()) && c.Keys == nil && c.TLS == nil {
-		log.Warn("node advertises a public address without encryption, so anyone can join, read and write; "+
-			"set Config.Keys or Config.TLS", "addr", at, nodelog.SelfNameKey, name)
 	}
 }
 

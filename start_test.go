@@ -351,33 +351,6 @@ func TestLinksNoGRPC(t *testing.T) {
 	}
 }
 
-// TestStartWarnsAboutAddress checks that a public address gets a warning unless the links are encrypted. Nothing dials it.
-func TestStartWarnsAboutAddress(t *testing.T) {
-	for _, tt := range []struct {
-		cfg   grapevine.Config
-		warns bool
-	}{
-		{grapevine.Config{Advertise: "203.0.113.5:7946"}, true},
-		{grapevine.Config{Advertise: "[2001:db8::5]:7946"}, true},
-		{grapevine.Config{Advertise: "203.0.113.5:7946", Keys: keys("a")}, false},
-		{grapevine.Config{Advertise: "10.0.0.5:7946"}, false},
-		{grapevine.Config{Advertise: "100.64.0.5:7946"}, false},
-		{grapevine.Config{}, false},
-	} {
-		var log nodetest.Log
-		tt.cfg.Cluster, tt.cfg.Listen, tt.cfg.Logger = "test", anyPort, log.Logger(slog.LevelWarn)
-		tt.cfg.Configure = nodetest.Seeder(t, tt.cfg.Configure)
-		n, err := grapevine.Start(t.Context(), tt.cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		nodetest.Must(t, n.Close())
-		if got := log.String(); strings.Contains(got, "public address without encryption") != tt.warns || !tt.warns && got != "" {
-			t.Errorf("with Advertise %q and %d keys, the log is %q; want a warning: %t", tt.cfg.Advertise, len(tt.cfg.Keys), got, tt.warns)
-		}
-	}
-}
-
 // TestNewAddressKeepsIdentity restarts a node without a Name at another address, as an upgrade that chooses a better
 // address does. The node must keep its ID and its entries.
 func TestNewAddressKeepsIdentity(t *testing.T) {

@@ -10,7 +10,7 @@
 // An entry, called an info in the API, consists of a key, a value and an optional TTL. A node is a [Gossip]. Most
 // programs get one from [github.com/grapevine-go/grapevine.Start], whose result embeds it:
 //
-//	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "production", Listen: ":7946", Seeds: seeds})
+//	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "production", Seeds: seeds, Keys: [][]byte{key}})
 //	if err != nil {
 //		return err
 //	}

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -27,7 +28,7 @@ var (
 
 	// ErrConfig means that a [Config], an option or another argument is invalid. For a Config, the error text lists
 	// every problem.
-	ErrConfig = errors.New("gossip: bad configuration")
+	ErrConfig = plugin.ErrConfig
 
 	// ErrStopped means that the node has stopped or has left the cluster.
 	ErrStopped = errors.New("gossip: stopped")

@@ -2,6 +2,7 @@ package gossip_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log"
@@ -12,11 +13,12 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
+	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // runNode assembles a node from its four plugins, and runs it until serve returns.
-func runNode(ctx context.Context, name, listen, dir string, seeds []string, serve func(*gossip.Gossip) error) (err error) {
+func runNode(ctx context.Context, name, listen, dir string, key []byte, seeds []string, serve func(*gossip.Gossip) error) (err error) {
 	resolvers, err := resolver.ParseAll(seeds, nil)
 	if err != nil {
 		return err
@@ -26,7 +28,11 @@ func runNode(ctx context.Context, name, listen, dir string, seeds []string, serv
 		return err
 	}
 	defer store.Close() // after the node has stopped
-	tr, err := streamtransport.Listen(listen, nil)
+	keys, err := transport.NewKeyring(key)
+	if err != nil {
+		return err
+	}
+	tr, err := streamtransport.Listen(listen, &streamtransport.Options{TLS: keys.TLS()})
 	if err != nil {
 		return err
 	}
@@ -71,7 +77,7 @@ func ExampleNew() {
 		return err
 	}
 	for _, serve := range []func(*gossip.Gossip) error{write, read} {
-		if err := runNode(ctx, "web-1", "127.0.0.1:0", dir, nil, serve); err != nil {
+		if err := runNode(ctx, "web-1", "127.0.0.1:0", dir, []byte(rand.Text()), nil, serve); err != nil {
 			log.Fatal(err)
 		}
 	}

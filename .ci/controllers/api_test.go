@@ -32,7 +32,7 @@ type pod struct {
 		InitContainers, Containers []container
 		Volumes                    []struct {
 			Name                  string
-			EmptyDir              *struct{}
+			EmptyDir, Secret      *struct{}
 			PersistentVolumeClaim *struct{ ClaimName string }
 		}
 	}
@@ -56,7 +56,10 @@ type container struct {
 	Command, Args []string
 	Env           []struct {
 		Name, Value string
-		ValueFrom   *struct{ FieldRef struct{ FieldPath string } }
+		ValueFrom   *struct {
+			FieldRef     struct{ FieldPath string }
+			SecretKeyRef *struct{}
+		}
 	}
 	Ports []struct {
 		Name          string

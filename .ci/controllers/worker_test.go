@@ -13,6 +13,9 @@ import (
 	"time"
 )
 
+// sharedKey is the content of every Secret. The manifests use Secrets only for the cluster's key.
+const sharedKey = "q0l5Zk1x+3hYb0t9m2Vd8cR/7aJw4uNfE6sPiHgT1oA="
+
 // The tags of an image select how it behaves. Every other tag, such as "2", runs the program as it is.
 const (
 	missingTag  = ":missing"  // the image cannot be pulled
@@ -117,7 +120,7 @@ func (w *worker) createSandbox() error {
 	dirs := map[string]string{}
 	for _, v := range w.pod.Spec.Volumes {
 		switch {
-		case v.EmptyDir != nil:
+		case v.EmptyDir != nil, v.Secret != nil:
 			dirs[v.Name] = w.k.emptyDir(w.pod.Metadata.UID, v.Name)
 		case v.PersistentVolumeClaim != nil:
 			dirs[v.Name] = filepath.Join(w.k.dir, v.PersistentVolumeClaim.ClaimName)
@@ -127,6 +130,11 @@ func (w *worker) createSandbox() error {
 		dir := dirs[v.Name]
 		if err := errors.Join(os.MkdirAll(dir, 0o755), os.Chown(dir, 0, w.pod.Spec.SecurityContext.FSGroup), os.Chmod(dir, 0o775)); err != nil {
 			return err
+		}
+		if v.Secret != nil {
+			if err := os.WriteFile(filepath.Join(dir, "shared.key"), []byte(sharedKey), 0o644); err != nil {
+				return err
+			}
 		}
 	}
 	var mounts []string
@@ -146,7 +154,9 @@ func (w *worker) startContainer() error {
 	c := w.spec()
 	var env, references []string
 	for _, e := range c.Env {
-		if e.ValueFrom != nil {
+		if e.ValueFrom != nil && e.ValueFrom.SecretKeyRef != nil {
+			e.Value = sharedKey
+		} else if e.ValueFrom != nil {
 			if e.ValueFrom.FieldRef.FieldPath != "metadata.name" {
 				return fmt.Errorf("variable %s has a source that this kubelet does not implement", e.Name)
 			}

@@ -150,7 +150,7 @@ func runMember(args []string) error {
 		return err
 	}
 	node, err := grapevine.Start(context.Background(), grapevine.Config{
-		Cluster: "hosts", Name: *name, Listen: *listen, Seeds: []string{*seed},
+		Cluster: "hosts", Name: *name, Listen: *listen, Seeds: []string{*seed}, AllowPlaintext: true,
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	if err != nil {

@@ -49,9 +49,9 @@ func runNode(args []string) error {
 	var tr transport.Transport
 	var err error
 	if *streams {
-		tr, err = streamtransport.Listen(*listen, &streamtransport.Options{Advertise: public})
+		tr, err = streamtransport.Listen(*listen, &streamtransport.Options{Advertise: public, AllowPlaintext: true})
 	} else {
-		tr, err = grpctransport.Listen(*listen, &grpctransport.Options{Advertise: public})
+		tr, err = grpctransport.Listen(*listen, &grpctransport.Options{Advertise: public, AllowPlaintext: true})
 	}
 	if err != nil {
 		return err

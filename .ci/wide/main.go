@@ -38,17 +38,19 @@ func main() {
 	if err := openLine(*roundTrip / 2); err != nil {
 		log.Fatal(err)
 	}
-	stream, err := streamtransport.Listen(near+":0", nil)
+	stream, err := streamtransport.Listen(near+":0", &streamtransport.Options{AllowPlaintext: true})
 	if err != nil {
 		log.Fatal(err)
 	}
-	standard, err := grpctransport.Listen(near+":0", nil)
+	standard, err := grpctransport.Listen(near+":0", &grpctransport.Options{AllowPlaintext: true})
 	if err != nil {
 		log.Fatal(err)
 	}
 	tuned, err := grpctransport.Listen(near+":0", &grpctransport.Options{ // as in docs/reference/zones.md
 		DialOptions:   []grpc.DialOption{grpc.WithInitialWindowSize(4 << 20), grpc.WithInitialConnWindowSize(8 << 20)},
 		ServerOptions: []grpc.ServerOption{grpc.InitialWindowSize(4 << 20), grpc.InitialConnWindowSize(8 << 20)},
+
+		AllowPlaintext: true,
 	})
 	if err != nil {
 		log.Fatal(err)

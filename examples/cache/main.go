@@ -140,9 +140,13 @@ func main() {
 		}
 		return nil, nil // an error would count as a failed call in the metrics
 	}}
+	cfg := grapevine.Config{Cluster: "cache", Listen: *listen, Seeds: flag.Args(), WaitReady: flag.NArg() > 0}
+	if key := os.Getenv("CLUSTER_KEY"); key != "" { // required, except on loopback
+		cfg.Keys = [][]byte{[]byte(key)}
+	}
 	listener, err := net.Listen("tcp", *web)
 	if err == nil {
-		err = c.run(grapevine.Config{Cluster: "cache", Listen: *listen, Seeds: flag.Args(), WaitReady: flag.NArg() > 0}, listener)
+		err = c.run(cfg, listener)
 	}
 	if err != nil {
 		log.Fatal(err)

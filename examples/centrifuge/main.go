@@ -27,7 +27,11 @@ func main() {
 	addrs := flag.String("http", "127.0.0.1:8000,127.0.0.1:8001,127.0.0.1:8002", "HTTP `addresses`, separated by commas; each gets a server")
 	listen := flag.String("listen", "127.0.0.1:7946", "gossip `address` of the first server; any others use free ports on loopback")
 	flag.Parse()
-	if err := run(strings.Split(*addrs, ","), grapevine.Config{Cluster: "chat", Listen: *listen, Seeds: flag.Args()}); err != nil {
+	cfg := grapevine.Config{Cluster: "chat", Listen: *listen, Seeds: flag.Args()}
+	if key := os.Getenv("CLUSTER_KEY"); key != "" { // required, except on loopback
+		cfg.Keys = [][]byte{[]byte(key)}
+	}
+	if err := run(strings.Split(*addrs, ","), cfg); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -21,7 +21,11 @@ import (
 
 // serve publishes this node's load and prints every node's load, until ctx is canceled or the node fails.
 func serve(ctx context.Context, out io.Writer, name, listen string, seeds []string) (err error) {
-	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "demo", Name: name, Listen: listen, Seeds: seeds})
+	cfg := grapevine.Config{Cluster: "demo", Name: name, Listen: listen, Seeds: seeds}
+	if key := os.Getenv("CLUSTER_KEY"); key != "" { // required, except on loopback
+		cfg.Keys = [][]byte{[]byte(key)}
+	}
+	node, err := grapevine.Start(ctx, cfg)
 	if err != nil {
 		return err
 	}

@@ -111,7 +111,7 @@ func TestCheckVerdict(t *testing.T) {
 		twoHosts = "--listen and --metrics" + twice
 	}
 	for _, c := range []struct{ args, want string }{
-		{args: "--listen=:7946 --advertise=127.0.0.1:7946 --api=:8000 --metrics=:9946", want: well},
+		{args: "--listen=:7946 --allow-plaintext --advertise=127.0.0.1:7946 --api=:8000 --metrics=:9946", want: well},
 		{args: "--listen=" + hosts[0] + ":7946 --metrics=" + hosts[1] + ":7946", want: twoHosts},
 		{args: "--listen=127.0.0.1:0 --metrics=127.0.0.1:0", want: well},
 		{args: "--store=" + dir + "/store --keep=config:", want: well},

@@ -1,9 +1,11 @@
+# Make a key, and keep it for later starts: export CLUSTER_KEY=$(openssl rand -base64 32)
 # Start a three-node cluster: docker compose -f examples/gossipd/compose.yaml up --build --wait
 # List its members: docker compose -f examples/gossipd/compose.yaml exec one /gossipd members
 x-node: &node
   image: gossipd
   pull_policy: never # service "one" builds the image
-  command: "run --strict --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --keep config:"
+  command: "run --strict --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --keep config: --shared-keys /run/secrets/shared.key"
+  secrets: [shared.key]
   networks:
     default:
       aliases: [gossip] # one DNS name that resolves to all nodes
@@ -29,6 +31,9 @@ services: # --name defaults to the host name
     <<: *node
     hostname: three
     volumes: ["three:/data"]
+
+secrets:
+  shared.key: {environment: CLUSTER_KEY}
 
 volumes:
   one:

@@ -138,8 +138,8 @@ func TestRollingEncryption(t *testing.T) {
 func TestAllowPlaintextIsChecked(t *testing.T) {
 	dir := testenv.SocketDir(t)
 	args := []string{"run", "--check", "--strict", "--cluster=demo", "--name=a", "--allow-plaintext"}
-	if _, err := gossipd(t, "unix:"+dir+"/api", "", args...); !strings.Contains(errorText(err), "--allow-plaintext requires") {
-		t.Errorf("without credentials, the error is %v, want one that asks for them", err)
+	if _, err := gossipd(t, "unix:"+dir+"/api", "", args...); err != nil {
+		t.Errorf("without credentials: %v", err)
 	}
 	certify(t, dir, "a")
 	out, err := gossipd(t, "unix:"+dir+"/api", "", append(args, "--tls-ca="+dir+"/ca.pem", "--tls-cert="+dir+"/node.pem",
@@ -150,5 +150,16 @@ func TestAllowPlaintextIsChecked(t *testing.T) {
 	out, err = gossipd(t, "unix:"+dir+"/api", "", append(args, "--shared-keys="+write(t, dir, "shared.key", testKey))...)
 	if err != nil || !strings.HasPrefix(out, "Configuration has warnings") || !strings.Contains(out, "Links may be in plaintext") {
 		t.Errorf("with a shared key: output %q, error %v, want a warning that links may be in plaintext", out, err)
+	}
+}
+
+// TestListeningNeedsCredentials checks that both "run" and "run --check" refuse to expose a node without credentials.
+func TestListeningNeedsCredentials(t *testing.T) {
+	dir := testenv.SocketDir(t)
+	for _, command := range []string{"run --listen=:0", "run --listen=0.0.0.0:0", "run --check --listen=:7946", "run --check --listen=web.test:7946"} {
+		_, err := gossipd(t, "unix:"+dir+"/api", "", strings.Fields(command+" --cluster=demo --name=a")...)
+		if text := errorText(err); !strings.Contains(text, "openssl rand") || !strings.Contains(text, "--shared-keys") {
+			t.Errorf("gossipd %s: %v, want an error that shows how to make and pass a key", command, err)
+		}
 	}
 }

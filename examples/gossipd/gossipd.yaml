@@ -44,13 +44,13 @@ keep: ["config:"]         # prefixes of the keys to persist
 # At this many connections, the control API closes idle ones. The default follows from the memory.
 # max-connections: 5000
 
-# Encrypt links with a shared key, on all nodes or on none. Create the file with: openssl rand -base64 32
-# shared-keys: /etc/gossipd/shared.key
+# All nodes need the same key. Create the file with: openssl rand -base64 32
+shared-keys: /etc/gossipd/shared.key
 
-# Or use mutual TLS with certificates, again on all nodes or on none.
+# Or remove shared-keys, and use mutual TLS with certificates on all nodes.
 # tls-cert: /etc/gossipd/node.pem
 # tls-key: /etc/gossipd/node.key
 # tls-ca: /etc/gossipd/ca.pem
 
-# Also link to nodes without encryption, while you turn it on or off node by node. Anyone can join in the meantime.
+# Let anyone join: on a network that you trust, or while you turn encryption on or off node by node.
 # allow-plaintext: true

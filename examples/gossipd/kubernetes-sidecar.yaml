@@ -1,7 +1,7 @@
 # Runs a node as a sidecar in each pod of a service. The service reaches it at http://127.0.0.1:8000; see
 # "From any language" in README.md. The sidecars join the cluster in kubernetes.yaml, which persists the data.
-# Copy "initContainers" into your own Deployment. If the cluster uses kubernetes-tls.yaml, also copy the lines of
-# that file that mention "tls".
+# Copy "initContainers" and "volumes" into your own Deployment. If the cluster uses kubernetes-tls.yaml, replace the lines
+# that mention "keys" with the lines of that file that mention "tls".
 # Then run: kubectl exec deploy/shop -c gossipd -- /gossipd members --api :8000
 apiVersion: apps/v1
 kind: Deployment
@@ -49,6 +49,9 @@ spec:
             - --seeds=gossipd:7946
             - --api=:8000
             - --metrics=:9946
+            - --shared-keys=/keys/shared.key
+          volumeMounts:
+            - {name: keys, mountPath: /keys, readOnly: true}
           startupProbe: # delays the service until the node has all of the data
             httpGet: {path: /safe, port: 9946}
             periodSeconds: 1
@@ -69,6 +72,8 @@ spec:
           resources:
             requests: {cpu: 50m, memory: 128Mi}
           securityContext: *restricted
+      volumes:
+        - {name: keys, secret: {secretName: gossipd-keys}}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

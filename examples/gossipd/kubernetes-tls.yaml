@@ -1,5 +1,6 @@
-# The same cluster as kubernetes.yaml, with TLS. The secret gossipd-tls must contain ca.crt, tls.crt and tls.key.
-# cert-manager creates it from the following resources, which include a CA that signs only for this cluster.
+# The same cluster as kubernetes.yaml, with certificates instead of a shared key. The secret gossipd-tls must contain
+# ca.crt, tls.crt and tls.key. cert-manager creates it from the following resources, which include a CA that signs only for
+# this cluster.
 #
 #   apiVersion: cert-manager.io/v1
 #   kind: Issuer
@@ -35,9 +36,13 @@
 # CA, first point --tls-ca at a bundle that you mount from a ConfigMap. Then follow the three steps in
 # docs/reference/discovery.md, and reissue the certificate with "cmctl renew gossipd".
 #
-# To turn on TLS in a cluster that runs from kubernetes.yaml, first apply this file with --allow-plaintext uncommented.
-# When the rollout is complete, and "kubectl exec POD -- /gossipd status" lists no plaintext link on any pod, apply it
-# again without that flag. To turn TLS off, apply it with the flag, wait for the rollout, and apply kubernetes.yaml.
+# A cluster that runs from kubernetes.yaml changes to certificates by way of plaintext, and anyone can join it meanwhile.
+# Apply these in turn. After each, wait for the rollout. After the first and the third, also check that
+# "kubectl exec POD -- /gossipd status" lists no plaintext link on any pod.
+#   1. kubernetes.yaml with --allow-plaintext uncommented
+#   2. the same, without --shared-keys
+#   3. this file with --allow-plaintext uncommented
+#   4. this file as it is
 # Change any other nodes, such as sidecars, in the same steps. Keep the volumeClaimTemplates of the running
 # StatefulSet, because they cannot change.
 apiVersion: v1
@@ -113,7 +118,7 @@ spec:
             - --tls-ca=/tls/ca.crt
             - --tls-cert=/tls/tls.crt
             - --tls-key=/tls/tls.key
-            # - --allow-plaintext # only while TLS is being turned on or off, because anyone can then join
+            # - --allow-plaintext # only while encryption is being turned on or off, because anyone can then join
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
           # An update stops the next pod only once this one has all of the data. The probe keeps passing during a
           # partition. If it never passes, run: kubectl exec POD -- /gossipd check --safe

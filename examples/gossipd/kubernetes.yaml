@@ -1,4 +1,6 @@
 # A three-node cluster. Build the image from the Dockerfile, push it to your registry, and update "image" below.
+# Create the key that the nodes share:
+#   kubectl create secret generic gossipd-keys --from-literal=shared.key="$(openssl rand -base64 32)"
 # Then run: kubectl apply -f kubernetes.yaml && kubectl exec gossipd-0 -- /gossipd members
 # Programs in other pods access the cluster through their own node; see kubernetes-sidecar.yaml.
 # If the pods span availability zones, add --zone as shown under "Zones" in README.md.
@@ -71,6 +73,8 @@ spec:
             - "--keep=config:"
             - --metrics=:9946
             # - --bootstrap # chooses availability: a pod that reaches no other becomes ready without their data
+            - --shared-keys=/keys/shared.key
+            # - --allow-plaintext # only while encryption is being turned on or off, because anyone can then join
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
           # An update stops the next pod only once this one has all of the data. The probe keeps passing during a
           # partition. If it never passes, run: kubectl exec POD -- /gossipd check --safe
@@ -93,8 +97,10 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: tmp, mountPath: /tmp} # holds the control API's socket
+            - {name: keys, mountPath: /keys, readOnly: true}
       volumes:
         - {name: tmp, emptyDir: {}}
+        - {name: keys, secret: {secretName: gossipd-keys}}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:

@@ -217,6 +217,7 @@ func TestKubernetesSidecar(t *testing.T) {
 		}
 	}
 	secret := makeSecret(t, "gossipd")
+	args = slices.DeleteFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--shared-keys=") })
 	for line := range strings.Lines(sample(t, "kubernetes-tls.yaml", port)) {
 		if flag, ok := strings.CutPrefix(strings.TrimSpace(line), "- --tls-"); ok {
 			flag, _, _ = strings.Cut(flag, " #")
@@ -238,11 +239,11 @@ func TestKubernetesSidecar(t *testing.T) {
 	}
 }
 
-// TestTLSManifestExtendsPlainManifest checks that kubernetes-tls.yaml only adds lines to kubernetes.yaml.
-func TestTLSManifestExtendsPlainManifest(t *testing.T) {
+// TestTLSManifestMatches checks that kubernetes-tls.yaml has all lines of kubernetes.yaml, except those for the shared key.
+func TestTLSManifestMatches(t *testing.T) {
 	rest := strings.SplitAfter(sample(t, "kubernetes-tls.yaml", "7946"), "\n")
 	for line := range strings.Lines(sample(t, "kubernetes.yaml", "7946")) {
-		if strings.HasPrefix(line, "#") {
+		if strings.HasPrefix(line, "#") || strings.Contains(line, "keys") {
 			continue
 		}
 		i := slices.Index(rest, line)
@@ -348,6 +349,15 @@ func runManifest(t *testing.T, port string, records map[string][]string, names, 
 		t.Fatalf("the manifest runs gossipd %q", args)
 	}
 	server := dnsServer(t, records)
+	args = slices.Clone(args)
+	key := write(t, t.TempDir(), "shared.key", testKey)
+	mounted := strings.NewReplacer("/keys/shared.key", key, "/run/secrets/shared.key", key)
+	for i, arg := range args {
+		args[i] = mounted.Replace(arg)
+	}
+	if flags := strings.Join(args, " "); !strings.Contains(flags, key) && !strings.Contains(flags, "--tls-cert") {
+		t.Fatalf("the manifest has no credentials, which only the loopback addresses of this test would allow: %s", flags)
+	}
 	for i, name := range names {
 		nodes = append(nodes, newProcess(t, name, append(args[1:len(args):len(args)], "--name="+name, "--listen="+hosts[i]+":"+port,
 			"--store="+filepath.Join(t.TempDir(), "store"), "--dns-server="+server)...))

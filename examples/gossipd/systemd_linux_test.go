@@ -40,6 +40,7 @@ func TestSystemd(t *testing.T) {
 		defer systemd.Close()
 		systemds = append(systemds, systemd)
 		here := strings.NewReplacer("/usr/local/bin/gossipd", os.Getenv("GOSSIPD_TEST_BINARY"), "/etc/gossipd.yaml", dir+"/gossipd.yaml",
+			"${CREDENTIALS_DIRECTORY}/shared.key", write(t, dir, "shared.key", testKey),
 			"/var/lib/gossipd", dir+"/store", "/run/gossipd/", dir+"/", "10.0.0.1", host, "web-1", fmt.Sprint("web-", i),
 			"# SupplementaryGroups=", "SupplementaryGroups=", "# RuntimeDirectoryMode=", "RuntimeDirectoryMode=", "# SystemCallFilter=", "SystemCallFilter=")
 		write(t, dir, "gossipd.yaml", here.Replace(sample(t, "gossipd.yaml", port)))

@@ -24,6 +24,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -56,7 +57,7 @@ type Transport struct {
 // config secures both dialed and accepted links; create it with transport.LoadTLS or transport.Keyring. A peer's
 // certificate must be valid for config.ServerName or, if that is empty, for the dialed host. Resolvers that use DNS
 // return IP addresses, so set ServerName if your certificates contain no IP addresses. Dialed links keep using the
-// CAs that config was created with.
+// CAs that config was created with. Beyond loopback, a config that does not verify clients is gossip.ErrConfig.
 func Listen(address string, config *tls.Config, opts *Options) (*Transport, error) {
 	if opts == nil {
 		opts = new(Options)
@@ -75,6 +76,10 @@ func listen(address string, config *tls.Config, advertise string) (*Transport, e
 	local, err := net.ResolveUDPAddr("udp", address)
 	if err != nil {
 		return nil, err
+	}
+	if !local.IP.IsLoopback() && !verifiesClients(config) {
+		return nil, fmt.Errorf("%w: the TLS configuration does not verify clients, so anyone could read and write all entries: "+
+			"create it with transport.LoadTLS or transport.Keyring", gossip.ErrConfig)
 	}
 	if advertise != "" {
 		if _, _, err := net.SplitHostPort(advertise); err != nil {
@@ -102,6 +107,12 @@ func listen(address string, config *tls.Config, advertise string) (*Transport, e
 		return nil, errors.Join(err, l.Close(), t.release())
 	}
 	return t, nil
+}
+
+// verifiesClients reports whether a server with the given configuration may reject a client for its certificate.
+func verifiesClients(c *tls.Config) bool {
+	return c.ClientAuth == tls.RequireAndVerifyClientCert || c.GetConfigForClient != nil ||
+		c.ClientAuth != tls.NoClientCert && (c.VerifyConnection != nil || c.VerifyPeerCertificate != nil)
 }
 
 func quicConfig() *quic.Config {

@@ -155,3 +155,11 @@ func TestMeter(t *testing.T) {
 		t.Errorf("the meters differ from Stats by %d bytes sent and %d received", sent.Load(), received.Load())
 	}
 }
+
+func TestListenNeedsClientCertificates(t *testing.T) {
+	config := newAuthority(t).load(t, "node")
+	config.ClientAuth, config.GetConfigForClient = tls.NoClientCert, nil
+	if _, err := quic.Listen(":0", config, &quic.Options{Advertise: "127.0.0.1:1"}); !errors.Is(err, gossip.ErrConfig) {
+		t.Errorf("Listen on all interfaces = %v, want ErrConfig", err)
+	}
+}

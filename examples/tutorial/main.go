@@ -64,6 +64,9 @@ func main() {
 	defer stop()
 	name, web := os.Getenv("NAME"), os.Getenv("HTTP")
 	cfg := grapevine.Config{Name: name, Dir: "data/" + name, Listen: os.Getenv("LISTEN"), Seeds: os.Args[1:]}
+	if key := os.Getenv("CLUSTER_KEY"); key != "" { // required, except on loopback
+		cfg.Keys = [][]byte{[]byte(key)}
+	}
 	cfg.WaitReady = len(cfg.Seeds) > 0
 	s, err := start(ctx, cfg, "http://"+web)
 	if err != nil {

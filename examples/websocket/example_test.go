@@ -2,6 +2,7 @@ package websocket_test
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log"
 	"net/http"
@@ -24,10 +25,14 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
+	keys, err := transport.NewKeyring([]byte(rand.Text())) // A real program reads the key that all nodes share.
+	if err != nil {
+		log.Fatal(err)
+	}
 
 	var nodes []*gossip.Gossip
 	for i, path := range []string{"/one", "/two"} {
-		t, err := websocket.New(base+path, nil)
+		t, err := websocket.New(base+path, &websocket.Options{Keys: keys})
 		if err != nil {
 			log.Fatal(err)
 		}

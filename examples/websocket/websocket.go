@@ -7,7 +7,7 @@
 //
 // If nodes can dial each other directly, plain streamtransport is faster and uses less memory.
 //
-//	t, err := websocket.New("wss://node-1.example/gossip", nil)
+//	t, err := websocket.New("wss://node-1.example/gossip", &websocket.Options{Keys: keys})
 //	if err != nil {
 //		return err
 //	}
@@ -20,6 +20,7 @@ package websocket
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
@@ -27,12 +28,19 @@ import (
 	"sync"
 
 	"github.com/coder/websocket"
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// Options configures a [Transport]. The zero value is valid.
+// Options configures a [Transport]. Keys or AllowPlaintext is required, because an HTTP server is usually public.
 type Options struct {
+	// Keys authenticates peers, and encrypts the traffic inside the WebSockets, so that proxies cannot read it either.
+	Keys *transport.Keyring
+
+	// AllowPlaintext admits every peer that reaches the handler. Set it if you wrap the handler in your own authentication.
+	AllowPlaintext bool
+
 	// Client is used to dial peers. If it is nil, http.DefaultClient is used, which honors the HTTPS_PROXY
 	// environment variable. To use a different proxy, set Proxy in the client's http.Transport. For "wss" URLs, the
 	// proxy only needs to support CONNECT. For "ws" URLs, it must forward WebSocket upgrades, which many proxies do
@@ -45,7 +53,7 @@ type Options struct {
 }
 
 // Transport is a [transport.Transport] whose links are WebSockets. It is also the [http.Handler] that accepts
-// incoming links. To authenticate peers, wrap the handler and respond with status 401 or 403 to reject them.
+// incoming links. A handler that wraps it can reject a peer with status 401 or 403.
 type Transport struct {
 	*streamtransport.Transport
 	incoming *listener
@@ -58,7 +66,7 @@ var (
 
 // New returns a Transport that advertises address, which must have the form "ws://host/path" or "wss://host/path".
 // The Transport dials only peers with the same scheme, so that a "wss" node never sends its Header in cleartext.
-// opts may be nil.
+// Without Options.Keys or Options.AllowPlaintext, the error wraps gossip.ErrConfig.
 func New(address string, opts *Options) (*Transport, error) {
 	u, err := url.Parse(address)
 	if err != nil {
@@ -75,9 +83,16 @@ func New(address string, opts *Options) (*Transport, error) {
 	if opts != nil {
 		o = *opts
 	}
+	var secure *tls.Config
+	if o.Keys != nil {
+		secure = o.Keys.TLS()
+	} else if !o.AllowPlaintext {
+		return nil, fmt.Errorf(`%w: anyone who can reach the handler could read and write all entries: make a key with `+
+			`"openssl rand -base64 32", and set Options.Keys to the result of transport.NewKeyring`, gossip.ErrConfig)
+	}
 	l := &listener{addr: addr, conns: make(chan net.Conn), closed: make(chan struct{})}
 	t, err := streamtransport.Listen("", &streamtransport.Options{
-		Listener: l,
+		TLS: secure, AllowPlaintext: o.AllowPlaintext, Listener: l,
 		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
 			if to.Network() != addr.Network() {
 				return nil, fmt.Errorf("this node dials only %s, not %q", addr.Network(), to.Network())

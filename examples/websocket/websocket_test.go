@@ -1,6 +1,7 @@
 package websocket_test
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"example.com/websocket"
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -62,9 +64,10 @@ func TestContract(t *testing.T) {
 	}
 }
 
-// open returns a transport that is closed when the test ends.
+// open returns a transport without keys, which is closed when the test ends.
 func open(t *testing.T, url string, opts *websocket.Options) *websocket.Transport {
 	t.Helper()
+	opts.AllowPlaintext = true
 	tr, err := websocket.New(url, opts)
 	if err != nil {
 		t.Fatal(err)
@@ -78,5 +81,11 @@ func TestNewRefuses(t *testing.T) {
 		if _, err := websocket.New(url, nil); err == nil || !strings.Contains(err.Error(), url) {
 			t.Errorf("New(%q): %v, want an error with the URL", url, err)
 		}
+	}
+}
+
+func TestNewNeedsKeys(t *testing.T) {
+	if _, err := websocket.New("wss://host/gossip", nil); !errors.Is(err, gossip.ErrConfig) {
+		t.Errorf("New without options = %v, want ErrConfig", err)
 	}
 }

@@ -87,7 +87,7 @@ func Example_native() {
 		Listen:  ":7946",
 		Seeds:   seeds,
 		Meta:    meta,
-		Keys:    [][]byte{secretKey}, // omit this if there is no SecretKey
+		Keys:    [][]byte{secretKey}, // if there is no SecretKey, set AllowPlaintext instead
 	})
 	if err != nil {
 		log.Fatal(err)

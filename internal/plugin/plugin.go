@@ -1,4 +1,5 @@
-// Package plugin finds the optional interfaces of a transport, link, resolver or clock behind its wrappers.
+// Package plugin finds the optional interfaces of a transport, link, resolver or clock behind its wrappers. It also
+// has the few other declarations that the bundled plugins share with the node.
 //
 // A wrapper of a plugin of type P exposes what it wraps with a method "Unwrap() P", as a wrapper of an
 // http.ResponseWriter does.

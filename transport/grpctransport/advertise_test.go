@@ -15,7 +15,7 @@ import (
 // that Listen reports an ambiguous choice.
 func TestListenOnAllInterfaces(t *testing.T) {
 	for _, address := range []string{":0", "0.0.0.0:0", "[::]:0"} {
-		n, err := grpctransport.Listen(address, nil)
+		n, err := grpctransport.Listen(address, &grpctransport.Options{AllowPlaintext: true})
 		if err != nil {
 			checkError(t, err, "Advertise is needed")
 			continue

@@ -31,7 +31,7 @@ import (
 // if either side rejects the other's certificate.
 func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	l, err := t.dial(ctx, to, false)
-	if t.opts.AllowPlaintext && endpoint.AnsweredInPlaintext(err) {
+	if t.AllowsPlaintext() && endpoint.AnsweredInPlaintext(err) {
 		l, err = t.dial(ctx, to, true)
 	}
 	if err != nil {

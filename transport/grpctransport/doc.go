@@ -4,7 +4,11 @@
 // service to a shared server: one that the application already runs for its other services. Both return a
 // [Transport], and a cluster can mix the two kinds.
 //
-//	node, err := grpctransport.Listen("10.0.0.1:7946", nil)
+//	keys, err := transport.NewKeyring([]byte(os.Getenv("CLUSTER_KEY"))) // from "openssl rand -base64 32"
+//	if err != nil {
+//		return err
+//	}
+//	node, err := grpctransport.Listen("10.0.0.1:7946", &grpctransport.Options{TLS: keys.TLS()})
 //
 // Listening on ":7946" uses all interfaces and advertises one of the machine's addresses to peers; see
 // Options.Advertise.
@@ -15,7 +19,8 @@
 //
 // # TLS
 //
-// Links are plaintext by default. With mutual TLS, nodes accept only peers that have a certificate from your CA:
+// Only a loopback address or a Unix socket needs neither shared keys nor certificates; see [Listen]. A shared server is
+// as secure as its own credentials. With mutual TLS, nodes accept only peers that have a certificate from your CA:
 //
 //	secure, err := transport.LoadTLS("ca.pem", "node.pem", "node.key")
 //	if err != nil {

@@ -17,6 +17,10 @@ import (
 // The address is either "host:port" for TCP or "unix:" followed by a socket path; on Linux, "unix:@name" is an
 // abstract socket. Port 0 picks a free port, and an empty host means all interfaces. Closing the Transport removes
 // the socket file, and Listen replaces a stale socket file left by a crash.
+//
+// Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
+// transport.Keyring or transport.LoadTLS, or Options.ServerCredentials. Otherwise the error wraps gossip.ErrConfig, unless
+// Options.AllowPlaintext is set. Listen does not check the address of Options.Listener.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -31,7 +35,7 @@ func listen(address string, opts *Options) (*Transport, error) {
 	}
 	o := opts.orDefault()
 	hasDialer := opts != nil && opts.Dialer != nil
-	listener, choice, err := endpoint.Listen(address, o.Listener, o.Advertise, hasDialer)
+	listener, choice, err := endpoint.Listen(address, o.Listener, o.Advertise, hasDialer, opts.checkClients())
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ const minMaxFrame = 64 << 10
 const DefaultMaxFrame = 4<<20 - 4<<10
 
 // Options configures a [Transport]. The zero value and a nil *Options are valid, and give plaintext links without
-// authentication. [Listen] and [Register] do not retain or modify the Options.
+// authentication, which [Listen] allows only within one machine. Listen and [Register] do not retain or modify the Options.
 type Options struct {
 	// MaxFrame is the maximum size in bytes of a frame that is sent or received. Zero means [DefaultMaxFrame],
 	// which is 4 KiB less than 4 MiB. Any other value must be at least 65,536.
@@ -81,13 +81,13 @@ type Options struct {
 	// Listen returns an error that lists the candidates.
 	Advertise transport.Addr
 
-	// AllowPlaintext lets a transport with TLS also link to peers without TLS, so that encryption can be turned on or
-	// off one node at a time. It requires TLS. The transport then accepts both kinds of connection. It dials with TLS,
-	// and dials again in plaintext only if the peer responds in plaintext, never after a timeout or a rejected
-	// certificate or key.
+	// AllowPlaintext lets anyone who can reach the node join the cluster. Without it, Listen refuses an address that
+	// other machines can reach, unless TLS verifies clients or ServerCredentials are secure.
 	//
-	// While any node has this option, anyone who can reach that node can join the cluster; see
-	// [transport.PlaintextAllower].
+	// Together with TLS, it lets the transport also link to peers without TLS, so that encryption can be turned on or
+	// off one node at a time; see [transport.PlaintextAllower]. The transport then accepts both kinds of connection. It
+	// dials with TLS, and dials again in plaintext only if the peer responds in plaintext, never after a timeout or a
+	// rejected certificate or key.
 	//
 	// A shared server has its own credentials, so the option cannot apply to it. Use Listen on another port until all
 	// nodes have changed, and then return to Register.
@@ -95,7 +95,7 @@ type Options struct {
 
 	// ServerCredentials secure accepted links. Nil means plaintext. Setting only one of DialCredentials and
 	// ServerCredentials is usually a mistake, so Listen returns an error. If it is intended, set the other to
-	// insecure.NewCredentials().
+	// insecure.NewCredentials(). The credentials must authenticate clients, which Listen cannot check.
 	ServerCredentials credentials.TransportCredentials
 
 	// ServerOptions are applied after this package's own options and override them, except for the codec, the
@@ -144,7 +144,7 @@ func (o *Options) checkListen(address string) error {
 	if o == nil {
 		o = new(Options)
 	}
-	var addrErr, credsErr error
+	var addrErr, credsErr, plaintextErr error
 	switch {
 	case o.Listener == nil && address == "":
 		addrErr = errors.New("an address or a Listener is required")
@@ -154,8 +154,27 @@ func (o *Options) checkListen(address string) error {
 	if (o.DialCredentials == nil) != (o.ServerCredentials == nil) {
 		credsErr = errors.New("DialCredentials and ServerCredentials must be set together")
 	}
+	if o.AllowPlaintext && o.hasSecureCredentials() {
+		plaintextErr = errors.New("AllowPlaintext cannot apply to ServerCredentials: use TLS instead")
+	}
 	return errors.Join(o.checkShared(), endpoint.CheckTLS(o.TLS, o.DialTLS), addrErr,
-		endpoint.CheckAdvertised(o.Advertise), credsErr, endpoint.CheckPlaintext(o.AllowPlaintext, o.TLS))
+		endpoint.CheckAdvertised(o.Advertise), credsErr, plaintextErr)
+}
+
+// hasSecureCredentials reports whether ServerCredentials is set to anything other than insecure.NewCredentials().
+func (o *Options) hasSecureCredentials() bool {
+	return o.ServerCredentials != nil && o.ServerCredentials.Info().SecurityProtocol != "insecure"
+}
+
+// checkClients returns the error with which Listen refuses an address beyond loopback, or nil if any address will do.
+func (o *Options) checkClients() error {
+	if o == nil {
+		o = new(Options)
+	}
+	if o.AllowPlaintext || o.hasSecureCredentials() {
+		return nil
+	}
+	return endpoint.CheckClients(o.TLS, "grpctransport")
 }
 
 func (o *Options) checkRegister() error {

@@ -35,7 +35,7 @@ func TestOptions(t *testing.T) {
 		{"TLS", "127.0.0.1:0", &grpctransport.Options{TLS: config}, ""},
 		{"TLS twice", "127.0.0.1:0", &grpctransport.Options{TLS: config, DialCredentials: creds, ServerCredentials: creds}, "TLS cannot be combined with DialCredentials or ServerCredentials"},
 		{"no certificate", "127.0.0.1:0", &grpctransport.Options{TLS: &tls.Config{}}, "TLS has no certificate"},
-		{"any interface, advertised", ":0", &grpctransport.Options{Advertise: transport.MakeAddr("tcp", "node-1:7946")}, ""},
+		{"any interface, advertised", ":0", &grpctransport.Options{AllowPlaintext: true, Advertise: transport.MakeAddr("tcp", "node-1:7946")}, ""},
 		{"no address", "", nil, "an address or a Listener is required"},
 		{"no port", "127.0.0.1", nil, "missing port"},
 		{"address and listener", "127.0.0.1:0", &grpctransport.Options{Listener: newMemory()}, "an address and a Listener are mutually exclusive"},

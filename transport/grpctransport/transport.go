@@ -62,8 +62,8 @@ func (t *Transport) Addr() transport.Addr { return t.opts.Advertise }
 // which also apply.
 func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }
 
-// AllowsPlaintext returns Options.AllowPlaintext.
-func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext }
+// AllowsPlaintext reports whether both Options.AllowPlaintext and Options.TLS are set.
+func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext && t.opts.TLS != nil }
 
 // Accept returns the next link that a peer has dialed, in order of arrival. If the listener of a Transport from
 // [Listen] fails permanently, the transport closes all of its links, and the error wraps both transport.ErrClosed
@@ -85,7 +85,7 @@ func (t *Transport) Accept() (transport.Link, error) {
 func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 	l.release = func() { t.untrack(l) }
 	l.attach(ctx, s, transport.MakeAddr("grpc", "unknown"))
-	l.peer.Plaintext = t.opts.AllowPlaintext && tlsState(ctx) == nil
+	l.peer.Plaintext = t.AllowsPlaintext() && tlsState(ctx) == nil
 	if !t.track(l) {
 		return errStopping
 	}

@@ -2,7 +2,11 @@
 // provides a [net.Listener] and a dial function. It is the lightest transport. It uses only the standard library,
 // and an idle link costs it no goroutines and 2 KiB of memory on each side.
 //
-//	t, err := streamtransport.Listen("10.0.0.1:7946", nil)
+//	keys, err := transport.NewKeyring([]byte(os.Getenv("CLUSTER_KEY"))) // from "openssl rand -base64 32"
+//	if err != nil {
+//		return err
+//	}
+//	t, err := streamtransport.Listen("10.0.0.1:7946", &streamtransport.Options{TLS: keys.TLS()})
 //	if err != nil {
 //		return err
 //	}
@@ -14,6 +18,7 @@
 //
 // # TLS
 //
+// Only a loopback address or a Unix socket needs neither shared keys nor certificates; see [Listen].
 // With mutual TLS, nodes accept only peers that have a certificate from your CA:
 //
 //	secure, err := transport.LoadTLS("ca.pem", "node.pem", "node.key")

@@ -18,7 +18,7 @@ const DefaultMaxFrame = 4 << 20
 const minMaxFrame = 64 << 10
 
 // Options configures a [Transport]. The zero value and a nil *Options are valid, and give plaintext links without
-// authentication. [Listen] does not retain or modify the Options.
+// authentication, which [Listen] allows only within one machine. Listen does not retain or modify the Options.
 type Options struct {
 	// MaxFrame is the maximum size in bytes of a frame that is sent or received. Zero means [DefaultMaxFrame],
 	// which is 4 MiB. Any other value must be at least 65,536.
@@ -40,13 +40,13 @@ type Options struct {
 	// server and client configurations. It must have a certificate if TLS requires client certificates.
 	DialTLS *tls.Config
 
-	// AllowPlaintext lets a transport with TLS also link to peers without TLS, so that encryption can be turned on or
-	// off one node at a time. It requires TLS. The transport then accepts both kinds of connection. It dials with TLS,
-	// and dials again in plaintext only if the peer responds in plaintext, never after a timeout or a rejected
-	// certificate or key.
+	// AllowPlaintext lets anyone who can reach the node join the cluster. Without it, Listen refuses an address that
+	// other machines can reach, unless TLS verifies clients.
 	//
-	// While any node has this option, anyone who can reach that node can join the cluster; see
-	// [transport.PlaintextAllower].
+	// Together with TLS, it lets the transport also link to peers without TLS, so that encryption can be turned on or
+	// off one node at a time; see [transport.PlaintextAllower]. The transport then accepts both kinds of connection. It
+	// dials with TLS, and dials again in plaintext only if the peer responds in plaintext, never after a timeout or a
+	// rejected certificate or key.
 	AllowPlaintext bool
 
 	// Advertise is the address that Addr returns and that peers dial. The zero Addr means the listening address. A
@@ -96,6 +96,5 @@ func (o *Options) orDefault(address string) (Options, error) {
 	case c.Listener != nil && address != "":
 		addrErr = errors.New("an address and a Listener are mutually exclusive")
 	}
-	return c, errors.Join(sizeErr, endpoint.CheckTLS(c.TLS, c.DialTLS), endpoint.CheckPlaintext(c.AllowPlaintext, c.TLS),
-		addrErr, endpoint.CheckAdvertised(c.Advertise))
+	return c, errors.Join(sizeErr, endpoint.CheckTLS(c.TLS, c.DialTLS), addrErr, endpoint.CheckAdvertised(c.Advertise))
 }

@@ -64,6 +64,10 @@ var (
 // Listen returns a Transport that accepts links at address, which is either "host:port" for TCP or "unix:" followed
 // by a socket path. Port 0 picks a free port, and an empty host means all interfaces. Closing the Transport removes
 // the socket file, and Listen replaces a stale socket file left by a crash.
+//
+// Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
+// transport.Keyring or transport.LoadTLS. Otherwise the error wraps gossip.ErrConfig, unless Options.AllowPlaintext is
+// set. Listen does not check the address of Options.Listener.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -78,7 +82,11 @@ func listen(address string, opts *Options) (*Transport, error) {
 		return nil, err
 	}
 	hasDialer := opts != nil && opts.Dialer != nil
-	listener, choice, err := endpoint.Listen(address, o.Listener, o.Advertise, hasDialer)
+	var ifExposed error
+	if !o.AllowPlaintext {
+		ifExposed = endpoint.CheckClients(o.TLS, "streamtransport")
+	}
+	listener, choice, err := endpoint.Listen(address, o.Listener, o.Advertise, hasDialer, ifExposed)
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +114,8 @@ func (t *Transport) CheckAddr() error { return t.doubt }
 // MaxFrame returns Options.MaxFrame.
 func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }
 
-// AllowsPlaintext returns Options.AllowPlaintext.
-func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext }
+// AllowsPlaintext reports whether both Options.AllowPlaintext and Options.TLS are set.
+func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext && t.opts.TLS != nil }
 
 // OnRefused registers f to be called for each incoming connection that does not become a link, for example because
 // its TLS handshake failed or the peer speaks another protocol. Clients that just disconnect, as health checks do,
@@ -163,7 +171,7 @@ func (t *Transport) dial(ctx context.Context, to *transport.Addr) (*link, error)
 	defer context.AfterFunc(ctx, func() { cancel(ctx.Err()) })()
 	defer context.AfterFunc(t.closing, func() { cancel(transport.ErrClosed) })()
 	l, err := t.connect(dialing, to, false)
-	if t.opts.AllowPlaintext && endpoint.AnsweredInPlaintext(err) {
+	if t.AllowsPlaintext() && endpoint.AnsweredInPlaintext(err) {
 		l, err = t.connect(dialing, to, true)
 	}
 	if err == nil {

@@ -319,10 +319,8 @@ func TestStartAllowPlaintext(t *testing.T) {
 		!strings.Contains(err.Error(), "Config.AllowPlaintext") {
 		t.Errorf("Start with Keys = %v, want ErrUnauthorized and a mention of AllowPlaintext", err)
 	}
-	for _, cfg := range []grapevine.Config{{AllowPlaintext: true}, {AllowPlaintext: true, Transport: listenAt(t, kinds[1], plain, nil, nil)}} {
-		if _, err := start(cfg); !errors.Is(err, gossip.ErrConfig) {
-			t.Errorf("Start with AllowPlaintext but no credentials = %v, want ErrConfig", err)
-		}
+	if _, err := start(grapevine.Config{AllowPlaintext: true, Transport: listenAt(t, kinds[1], plain, nil, nil)}); !errors.Is(err, gossip.ErrConfig) {
+		t.Errorf("Start with AllowPlaintext and a Transport = %v, want ErrConfig", err)
 	}
 	second, err := start(grapevine.Config{Seeds: seeds, Keys: keys, AllowPlaintext: true})
 	nodetest.Must(t, err)

@@ -217,17 +217,10 @@ func TestSilentClientDelaysNobody(t *testing.T) {
 	}
 }
 
-func TestAllowPlaintextErrors(t *testing.T) {
-	_, streamErr := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{AllowPlaintext: true})
-	_, grpcErr := grpctransport.Listen("127.0.0.1:0", &grpctransport.Options{AllowPlaintext: true})
-	_, sharedErr := grpctransport.Register(grpc.NewServer(), transport.MakeAddr("tcp", "127.0.0.1:1"),
+func TestSharedServerCannotAllowPlaintext(t *testing.T) {
+	_, err := grpctransport.Register(grpc.NewServer(), transport.MakeAddr("tcp", "127.0.0.1:1"),
 		&grpctransport.Options{TLS: keyring(t, key("a")).TLS(), AllowPlaintext: true})
-	for _, tt := range []struct {
-		err  error
-		want string
-	}{{streamErr, "requires TLS"}, {grpcErr, "requires TLS"}, {sharedErr, "use Listen on another port"}} {
-		if tt.err == nil || !strings.Contains(tt.err.Error(), tt.want) {
-			t.Errorf("error = %v, want one with %q", tt.err, tt.want)
-		}
+	if want := "use Listen on another port"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Register = %v, want an error with %q", err, want)
 	}
 }

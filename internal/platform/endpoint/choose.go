@@ -64,7 +64,7 @@ func preferred(locals []localAddr) (best, all []localAddr) {
 	all = narrow(all, func(l localAddr) bool { return l.ip.Is4() })
 	routed := filter(all, localAddr.isRouted)
 	best = filter(all, func(l localAddr) bool { return l.ip.IsPrivate() && l.isRouted() == (len(routed) > 0) })
-	if len(best) == 0 && !slices.ContainsFunc(routed, func(l localAddr) bool { return !IsPublic(l.ip) }) {
+	if len(best) == 0 && !slices.ContainsFunc(routed, func(l localAddr) bool { return !isPublic(l.ip) }) {
 		best = filter(all, func(l localAddr) bool { return l.ip.IsPrivate() && !l.isVirtual() })
 	}
 	if len(best) == 0 {
@@ -91,8 +91,8 @@ var (
 	carrierNAT = netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
 )
 
-// IsPublic reports whether ip may be reachable from the internet.
-func IsPublic(ip netip.Addr) bool {
+// isPublic reports whether ip may be reachable from the internet.
+func isPublic(ip netip.Addr) bool {
 	ip = ip.Unmap()
 	return ip.IsGlobalUnicast() && !ip.IsPrivate() && !translated.Contains(ip) && !carrierNAT.Contains(ip)
 }
@@ -130,7 +130,7 @@ func isGuestNAT(l localAddr) bool {
 
 // hasPublicSibling reports whether l is an IPv4 address whose interface also has a public IPv4 address.
 func hasPublicSibling(l localAddr, locals []localAddr) bool {
-	return l.ip.Is4() && slices.ContainsFunc(locals, func(o localAddr) bool { return l.sharesDevice(o) && o.ip.Is4() && IsPublic(o.ip) })
+	return l.ip.Is4() && slices.ContainsFunc(locals, func(o localAddr) bool { return l.sharesDevice(o) && o.ip.Is4() && isPublic(o.ip) })
 }
 
 // looksRandom reports whether the IPv6 address ip could be a temporary one. It cannot if its interface identifier is short,

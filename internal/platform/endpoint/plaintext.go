@@ -7,15 +7,6 @@ import (
 	"net"
 )
 
-// CheckPlaintext validates a transport's Options.AllowPlaintext against its Options.TLS. Without TLS, the option would
-// suggest that the node is ready for peers that require TLS.
-func CheckPlaintext(allow bool, accepting *tls.Config) error {
-	if allow && accepting == nil {
-		return errors.New("AllowPlaintext requires TLS: set both, or neither")
-	}
-	return nil
-}
-
 // tlsHandshake is the first byte of every TLS connection. Neither transport starts a plaintext connection with it.
 const tlsHandshake = 0x16
 

@@ -84,7 +84,7 @@ func (d *Daemon) check(apiAddr string, out, logs io.Writer) error {
 	if d.DialOnly && len(cfg.Resolvers) == 0 {
 		d.log.Warn("a --dial-only node cannot join without --seeds")
 	}
-	if d.AllowPlaintext {
+	if d.AllowPlaintext && security != nil {
 		d.log.Warn(config.PlaintextWarning, "encryption", d.Encryption())
 	}
 	verdict := "Configuration OK"
@@ -92,7 +92,7 @@ func (d *Daemon) check(apiAddr string, out, logs io.Writer) error {
 		verdict = "Configuration has warnings"
 	}
 	links := "Links are not encrypted: anyone who can reach this node can join, and read and write all keys."
-	if d.AllowPlaintext {
+	if d.AllowPlaintext && security != nil {
 		links = "Links may be in plaintext, or use " + d.Encryption() +
 			": anyone who can reach this node can join, and read and write all keys."
 	} else if security != nil {

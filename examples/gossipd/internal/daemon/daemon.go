@@ -106,15 +106,12 @@ func (d *Daemon) run(ctx context.Context, apiAddr string, logs io.Writer) (resul
 	locals, _ := net.InterfaceAddrs()
 	d.recordAddress(t.Addr(), locals, d.log)
 	d.warnAboutAddress(t.Addr(), t.CheckAddr(), d.log)
-	if security == nil {
-		warnIfPublic(t.Addr(), d.log)
-	}
 	if security != nil {
 		defer config.WatchTLS(security, d.log)()
 		d.WarnCertificate(t, d.log)
 	}
 	switch {
-	case d.AllowPlaintext:
+	case d.AllowPlaintext && security != nil:
 		d.log.Warn(config.PlaintextWarning, "encryption", d.Encryption())
 	case security != nil:
 		d.log.Info("links are encrypted with mutual TLS", "encryption", d.Encryption())

@@ -110,7 +110,7 @@ func TestIsWorthKeeping(t *testing.T) {
 	}
 }
 
-// TestAddressWarnings checks the warnings about an address that is a guess, or is public and not encrypted.
+// TestAddressWarnings checks the warning about an address that is a guess.
 func TestAddressWarnings(t *testing.T) {
 	for _, c := range []struct {
 		addr  string
@@ -118,15 +118,11 @@ func TestAddressWarnings(t *testing.T) {
 		want  string
 	}{
 		{addr: "10.0.0.5:7946"},
-		{addr: "100.64.0.5:7946"},
-		{addr: "203.0.113.5:7946", want: "public address without encryption"},
-		{addr: "[2001:db8::5]:7946", want: "public address without encryption"},
 		{addr: "10.0.2.15:7946", doubt: errors.New("NAT"), want: `set --advertise" addr=10.0.2.15:7946 err=NAT`},
 	} {
 		s, log := Daemon{Settings: config.Settings{Listen: ":7946"}}, new(strings.Builder)
 		addr, logger := transport.MakeAddr("tcp", c.addr), slog.New(slog.NewTextHandler(log, nil))
 		s.warnAboutAddress(addr, c.doubt, logger)
-		warnIfPublic(addr, logger)
 		if !strings.Contains(log.String(), c.want) || c.want == "" && log.Len() > 0 {
 			t.Errorf("%+v: the log is %q", c, log)
 		}

@@ -32,8 +32,13 @@ func (d *Daemon) transport(listen listenFunc, security *tls.Config) (*streamtran
 	if err != nil {
 		return nil, listenError("--listen", err)
 	}
-	opts := &streamtransport.Options{Listener: l, TLS: security, MaxFrame: d.MaxFrame()}
-	opts.AllowPlaintext = d.AllowPlaintext && security != nil // prepare reports the setting without TLS
+	if d.Encryption() == "none" && !d.AllowPlaintext && isExposed(l.Addr()) { // streamtransport does not check a Listener
+		l.Close()
+		return nil, config.Error{Err: fmt.Errorf("anyone who can connect to --listen %s could read and write all keys: "+
+			`run "openssl rand -base64 32 > shared.key", copy that file to all nodes, and add --shared-keys shared.key; `+
+			"or use --tls-cert; or, if you trust everyone on the network, add --allow-plaintext", d.Listen)}
+	}
+	opts := &streamtransport.Options{Listener: l, TLS: security, AllowPlaintext: d.AllowPlaintext, MaxFrame: d.MaxFrame()}
 	if near, ok := l.(trialListener); ok {
 		opts.Dialer = near.dial
 	}
@@ -62,6 +67,14 @@ func (d *Daemon) transport(listen listenFunc, security *tls.Config) (*streamtran
 		return nil, err
 	}
 	return t, nil
+}
+
+// isExposed reports whether other machines may be able to connect to a listener with the given address. Only tryListen
+// reports a host name, which it has not resolved.
+func isExposed(listening net.Addr) bool {
+	host, _, _ := net.SplitHostPort(listening.String())
+	ip, _ := netip.ParseAddr(host)
+	return listening.Network() != "unix" && !ip.IsLoopback() && !strings.EqualFold(host, "localhost")
 }
 
 // listenMetrics opens the listener for --metrics.
@@ -130,15 +143,6 @@ func (d *Daemon) warnAboutAddress(addr transport.Addr, doubt error, log *slog.Lo
 			"set --advertise, or start it after the network is up", "addr", at)
 	case doubt != nil:
 		log.Warn("the advertised address is a guess; set --advertise", "addr", at, "err", doubt)
-	}
-}
-
-// warnIfPublic logs a warning if a node without encryption advertises a public address. Check has no need for it, because
-// its output always says whether links are encrypted.
-func warnIfPublic(addr transport.Addr, log *slog.Logger) {
-	if at, err := netip.ParseAddrPort(addr.String()); err == nil && isPublic(at.Addr()) {
-		log.Warn("node advertises a public address without encryption, so anyone can join, read and write; "+
-			"set --shared-keys or --tls-cert", "addr", at)
 	}
 }
 

@@ -1,0 +1,191 @@
+package tlstest_test
+
+import (
+	"crypto/tls"
+	"errors"
+	"net"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/testca"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/grpctransport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+// An entrance is one of the ways to listen for gossip.
+type entrance struct {
+	name   string
+	line   string // the code that the error for a missing key must show
+	listen func(address string, config *tls.Config, allowPlaintext bool) (interface{ Close() error }, error)
+}
+
+// entrances advertise a loopback address, which must not be mistaken for the address that is bound.
+func entrances(t *testing.T) []entrance {
+	near := transport.MakeAddr("tcp", "127.0.0.1:1")
+	return []entrance{
+		{"streamtransport", "&streamtransport.Options{TLS: keys.TLS()}", func(a string, c *tls.Config, allow bool) (interface{ Close() error }, error) {
+			return streamtransport.Listen(a, &streamtransport.Options{TLS: c, AllowPlaintext: allow, Advertise: near})
+		}},
+		{"grpctransport", "&grpctransport.Options{TLS: keys.TLS()}", func(a string, c *tls.Config, allow bool) (interface{ Close() error }, error) {
+			return grpctransport.Listen(a, &grpctransport.Options{TLS: c, AllowPlaintext: allow, Advertise: near})
+		}},
+		{"Start", `Keys: [][]byte{[]byte(os.Getenv("CLUSTER_KEY"))}`, func(a string, c *tls.Config, allow bool) (interface{ Close() error }, error) {
+			return grapevine.Start(t.Context(), grapevine.Config{
+				Cluster: "test", Listen: a, TLS: c, AllowPlaintext: allow, Advertise: near.String(), Logger: new(nodetest.Log).Logger(0),
+			})
+		}},
+	}
+}
+
+// wantRefusal checks that err is ErrConfig with all of the given texts, or is nil if there are none.
+func wantRefusal(t *testing.T, what string, opened interface{ Close() error }, err error, texts ...string) {
+	t.Helper()
+	if err == nil {
+		nodetest.Must(t, opened.Close())
+	}
+	if len(texts) == 0 && err != nil {
+		t.Errorf("%s: %v, want no error", what, err)
+	}
+	for _, text := range texts {
+		if !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), text) {
+			t.Errorf("%s: %v, want ErrConfig with %q", what, err, text)
+		}
+	}
+}
+
+func TestOnlyLoopbackNeedsNoKey(t *testing.T) {
+	exposed := map[string]bool{
+		":0": true, "0.0.0.0:0": true, "[::ffff:0.0.0.0]:0": true, "[::]:0": true,
+		"127.0.0.1:0": false, "localhost:0": false, "[::ffff:127.0.0.1]:0": false, "[::1]:0": false, "[::1%1]:0": false,
+	}
+	for address, isExposed := range exposed {
+		l, err := net.Listen("tcp", address)
+		if err != nil && strings.HasPrefix(address, "[") {
+			continue // the machine has no IPv6
+		}
+		nodetest.Must(t, err)
+		nodetest.Must(t, l.Close())
+		for _, e := range entrances(t) {
+			var want []string
+			if isExposed {
+				want = []string{address, "openssl rand -base64 32", e.line, "AllowPlaintext"}
+			}
+			opened, err := e.listen(address, nil, false)
+			wantRefusal(t, e.name+" on "+address, opened, err, want...)
+			opened, err = e.listen(address, nil, true)
+			wantRefusal(t, e.name+" with AllowPlaintext on "+address, opened, err)
+		}
+	}
+}
+
+func TestTLSMustVerifyClients(t *testing.T) {
+	ca := testca.New(t)
+	loaded, err := transport.LoadTLS(ca.Save(t, t.TempDir(), testca.Named("a")))
+	nodetest.Must(t, err)
+	mutual := ca.Mutual(t, testca.Named("a"))
+	with := func(c *tls.Config, auth tls.ClientAuthType) *tls.Config {
+		c = c.Clone()
+		c.ClientAuth = auth
+		return c
+	}
+	shared := keyring(t, key("a")).TLS()
+	for _, tt := range []struct {
+		name   string
+		config *tls.Config
+		isOpen bool
+	}{
+		{"shared key", shared, false},
+		{"LoadTLS", loaded, false},
+		{"mutual", mutual, false},
+		{"chosen for each client", &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return mutual, nil }}, false},
+		{"server only", with(mutual, tls.NoClientCert), true},
+		{"optional certificate", with(mutual, tls.VerifyClientCertIfGiven), true},
+		{"any certificate", with(mutual, tls.RequireAnyClientCert), true},
+		{"LoadTLS, weakened", with(loaded, tls.NoClientCert), true},
+	} {
+		for _, e := range entrances(t) {
+			var want []string
+			if tt.isOpen {
+				want = []string{"transport.LoadTLS", "RequireAndVerifyClientCert"}
+			}
+			opened, err := e.listen(":0", tt.config, false)
+			wantRefusal(t, e.name+", "+tt.name, opened, err, want...)
+			opened, err = e.listen("127.0.0.1:0", tt.config, false)
+			wantRefusal(t, e.name+" on loopback, "+tt.name, opened, err)
+		}
+	}
+}
+
+func TestGRPCCredentialsMustBeSecure(t *testing.T) {
+	listen := func(c credentials.TransportCredentials, allowPlaintext bool) (*grpctransport.Transport, error) {
+		return grpctransport.Listen(":0", &grpctransport.Options{
+			ServerCredentials: c, DialCredentials: c, AllowPlaintext: allowPlaintext, Advertise: transport.MakeAddr("tcp", "127.0.0.1"),
+		})
+	}
+	tr, err := listen(insecure.NewCredentials(), false)
+	wantRefusal(t, "insecure credentials", tr, err, "openssl rand")
+	tr, err = listen(insecure.NewCredentials(), true)
+	wantRefusal(t, "insecure credentials with AllowPlaintext", tr, err)
+	secure := credentials.NewTLS(keyring(t, key("a")).TLS())
+	tr, err = listen(secure, false)
+	wantRefusal(t, "TLS credentials", tr, err)
+	if _, err := listen(secure, true); err == nil || !strings.Contains(err.Error(), "use TLS instead") {
+		t.Errorf("TLS credentials with AllowPlaintext: %v, want an error that points to Options.TLS", err)
+	}
+}
+
+// TestRefusalFreesThePort checks that nothing listens after a refusal, and that the application's own listener is not refused.
+func TestRefusalFreesThePort(t *testing.T) {
+	l, err := net.Listen("tcp", ":0")
+	nodetest.Must(t, err)
+	address := l.Addr().String()
+	tr, err := streamtransport.Listen("", &streamtransport.Options{Listener: l, Advertise: transport.MakeAddr("tcp", "127.0.0.1")})
+	wantRefusal(t, "own listener", tr, err)
+	for _, e := range entrances(t) { // a leaked listener would make the next entrance fail with EADDRINUSE
+		opened, err := e.listen(address, nil, false)
+		wantRefusal(t, e.name, opened, err, e.line)
+	}
+}
+
+// TestAllowPlaintextWithoutCredentials checks that the option alone makes an ordinary plaintext node, which does not
+// report that encryption is being switched.
+func TestAllowPlaintextWithoutCredentials(t *testing.T) {
+	near := transport.MakeAddr("tcp", "127.0.0.1")
+	for name, listen := range map[string]func() (transport.Transport, error){
+		"streamtransport": func() (transport.Transport, error) {
+			return streamtransport.Listen(":0", &streamtransport.Options{AllowPlaintext: true, Advertise: near})
+		},
+		"grpctransport": func() (transport.Transport, error) {
+			return grpctransport.Listen(":0", &grpctransport.Options{AllowPlaintext: true, Advertise: near})
+		},
+	} {
+		var seeds []string
+		for members := 1; members <= 2; members++ {
+			tr, err := listen()
+			nodetest.Must(t, err)
+			n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: tr, Seeds: seeds})
+			nodetest.Must(t, err)
+			defer n.Close()
+			seeds = []string{n.Addr()}
+			if s := n.Status(); len(n.Members()) != members || s.AllowPlaintext || len(s.PlaintextLinks) > 0 {
+				t.Errorf("%s: %d members, AllowPlaintext %t, plaintext links %v, want %d, false and none",
+					name, len(n.Members()), s.AllowPlaintext, s.PlaintextLinks, members)
+			}
+		}
+	}
+}
+
+// TestStartAsksForAKey checks the errors that a new user meets: no key, and then an unset variable.
+func TestStartAsksForAKey(t *testing.T) {
+	for _, keys := range [][][]byte{nil, {[]byte("")}} {
+		n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Listen: ":0", Keys: keys})
+		wantRefusal(t, "Start", n, err, "openssl rand -base64 32")
+	}
+}

@@ -1,0 +1,52 @@
+package endpoint
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+
+	"github.com/grapevine-go/grapevine/internal/plugin"
+)
+
+// These errors are the reasons for which a transport refuses to listen beyond loopback.
+var (
+	ErrNoTLS     = errors.New("without keys or TLS, anyone who can connect could read and write all entries")
+	ErrAnyClient = errors.New("the TLS configuration does not verify clients, so anyone who can connect could read and write all entries")
+)
+
+// MakeKey is the first step of the advice in an error about a missing key.
+const MakeKey = `make a key with "openssl rand -base64 32", and put that same key in the variable CLUSTER_KEY on every machine`
+
+// CheckClients returns nil if a transport with the given Options.TLS accepts only authenticated peers. Otherwise it returns
+// the error with which the transport refuses an address beyond loopback. That error wraps [plugin.ErrConfig], and either
+// [ErrNoTLS] or [ErrAnyClient]. The argument pkg is the name of the transport's package.
+func CheckClients(config *tls.Config, pkg string) error {
+	const otherwise = "\n\tor listen on 127.0.0.1 if all nodes run on this machine" +
+		"\n\tor set Options.AllowPlaintext if you trust everyone on the network"
+	switch {
+	case config == nil:
+		return fmt.Errorf("%w: %w\n\t%s"+
+			"\n\tthen load it: keys, err := transport.NewKeyring([]byte(os.Getenv(\"CLUSTER_KEY\")))"+
+			"\n\tand pass it to Listen: &%s.Options{TLS: keys.TLS()}%s", plugin.ErrConfig, ErrNoTLS, MakeKey, pkg, otherwise)
+	case !verifiesClients(config):
+		return fmt.Errorf("%w: %w\n\tcreate Options.TLS with transport.LoadTLS, or set its ClientCAs, and its ClientAuth to "+
+			"tls.RequireAndVerifyClientCert%s", plugin.ErrConfig, ErrAnyClient, otherwise)
+	}
+	return nil
+}
+
+// verifiesClients reports whether a server with the given configuration may reject a client for its certificate. The
+// application's callbacks cannot be inspected, so they are assumed to do that.
+func verifiesClients(c *tls.Config) bool {
+	_, isLoaded := c.ClientSessionCache.(loaded) // AcceptTLS then uses the fields of c, despite GetConfigForClient
+	return c.ClientAuth == tls.RequireAndVerifyClientCert ||
+		c.ClientAuth != tls.NoClientCert && (c.VerifyConnection != nil || c.VerifyPeerCertificate != nil) ||
+		c.GetConfigForClient != nil && !isLoaded
+}
+
+// isExposed reports whether other machines may be able to connect to a listener with the given address.
+func isExposed(listening net.Addr) bool {
+	bound, isTCP := listening.(*net.TCPAddr)
+	return isTCP && !bound.IP.IsLoopback()
+}
