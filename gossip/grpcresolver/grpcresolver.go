@@ -13,13 +13,16 @@
 //
 //  1. The live backends, including those on the client's own node.
 //  2. The draining backends.
-//  3. The backends that were lost last, within ten seconds of each other. A client that has lost every backend
-//     cannot tell whether the backends have failed or only gossip has, so it keeps them until another backend
-//     appears, or for the time given to [NewWithLimit].
+//  3. The backends that were lost last, within ten seconds of each other, while the client's node may be cut off.
 //
-// While the client's node has no gossip link, the backends on other nodes are about to time out too. They stay listed,
-// but only a backend on the client's own node makes the resolver omit lost or draining backends. If several clients
-// are cut off together, the list may shrink for a few seconds until the last backend times out.
+// The resolver forgets a lost backend as soon as its node hears from any peer, normally within two seconds, because the
+// address may soon belong to another service. If no backend remains, calls fail. That includes a partition in which several
+// clients are on one side and all backends on the other.
+//
+// A node without a gossip link cannot tell whether the backends have failed or only gossip has. That includes the last
+// survivor of a cluster, such as a client whose only peer was its backend. The resolver then keeps its last list, until the
+// node has had a link again for ten seconds, or for the time given to [NewWithLimit]. Meanwhile, only a backend on the client's
+// own node makes the resolver omit lost or draining backends.
 //
 // Set a keepalive on the client, as the example does. Without one, gRPC keeps sending calls to a listed backend whose
 // machine has lost power until TCP gives up, which takes about 15 minutes on Linux.
@@ -71,9 +74,8 @@ func New[T any](g *gossip.Gossip, key gossip.Key[T], addr func(T) string) resolv
 
 const unlimited time.Duration = math.MaxInt64
 
-// NewWithLimit is like [New], but lists a lost backend for at most the given time, to within a second, even if no
-// other backend remains. Use it where another service may take over the address of a dead backend, as with the IP
-// addresses of pods. A limit of zero never lists a lost backend, and a negative limit is invalid.
+// NewWithLimit is like [New], but lists a lost backend for at most the given time, to within a second, even while the node is
+// cut off. A limit of zero never lists a lost backend, and a negative limit is invalid.
 //
 // A channel omits the backends that were lost before its first call or while it was idle, because it cannot tell
 // how long ago that happened.
@@ -210,12 +212,10 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 	recheck := w.g.Clock().AfterFunc(0, w.signal)
 	defer recheck.Stop()
 	known := make(backends)
-	if w.limit == unlimited {
-		for key, b := range w.read() { // includes the backends that are already lost, in case no live one remains
-			b.lost = false // the first update records the loss
-			known[key] = b
-		}
+	if w.limit == unlimited && !w.isLinked() {
+		known = w.lostLast()
 	}
+	var node contact
 	watched := watchedKeys{live: make(map[string]struct{})}
 	var reported []string
 	var reason string // the text of the error that was reported after that list, if any
@@ -238,13 +238,16 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 		default:
 		}
 		known.remove(watched.apply(w.takeEvents()))
-		linked := len(w.g.Outgoing()) > 0 || len(w.g.Incoming()) > 0
-		current := w.read()
+		current, now := w.read(), w.g.Clock().Now()
+		node.linked, node.frames = w.isLinked(), w.g.Stats().FramesReceived // after read, so that no earlier frame seems to follow a loss
+		if !node.linked {
+			node.cutOffAt = now
+		}
 		known.removeUnwatched(current, &watched)
 		known = shrink.Map(known)
-		addrs, hasLost := known.update(current, linked, w.g.Clock().Now(), w.limit)
+		addrs, hasLost := known.update(current, node, now, w.limit)
 		if hasLost || len(addrs) == 0 {
-			recheck.Reset(time.Second) // no event reports that a link has opened, closed or been refused
+			recheck.Reset(time.Second) // no event reports a frame, or that a link has opened, closed or been refused
 		}
 		// An empty list must only replace one that had backends. Each list clears the resolver's error, and the first
 		// one starts the balancing policy, which may ignore later errors.
@@ -253,12 +256,41 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 			w.report(addrs)
 		}
 		if len(addrs) == 0 {
-			if err := w.noBackends(linked); err.Error() != reason {
+			if err := w.noBackends(node.linked); err.Error() != reason {
 				reason = err.Error()
 				w.cc.ReportError(err)
 			}
 		}
 	}
+}
+
+func (w *watcher[T]) isLinked() bool { return len(w.g.Outgoing()) > 0 || len(w.g.Incoming()) > 0 }
+
+// lostLast returns the list that a resolver would have kept if it had been running when the node was cut off: the backends whose
+// nodes were the last to be suspected. A node that was suspected well before some other node has failed while gossip still
+// worked. So has an earlier run of a node, whose permanent entries outlive it.
+func (w *watcher[T]) lostLast() backends {
+	suspected := make(map[string]time.Duration) // the age of each node's latest suspicion, by the key of its descriptor
+	latest := unlimited
+	for key, info := range w.g.Infos(gossip.KeySuspectPrefix + ":") {
+		id, _, _ := strings.Cut(strings.TrimPrefix(key, gossip.KeySuspectPrefix+":"), ":")
+		descriptor := gossip.KeyNodeIDPrefix + ":" + id
+		if age, ok := suspected[descriptor]; !ok || info.Known < age {
+			suspected[descriptor] = info.Known
+		}
+		latest = min(latest, info.Known)
+	}
+	kept := make(backends)
+	for key, b := range w.read() {
+		age, isSuspected := suspected[b.descriptor]
+		entry, entryErr := w.g.Explain(key)
+		writer, writerErr := w.g.Explain(b.descriptor)
+		if isSuspected && age-latest < grace && entryErr == nil && writerErr == nil && entry.Incarnation >= writer.Incarnation {
+			b.lost = false // the first update records the loss
+			kept[key] = b
+		}
+	}
+	return kept
 }
 
 // noBackends returns the error for an empty list. If the node has no link, the error says why.

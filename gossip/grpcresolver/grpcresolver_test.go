@@ -174,11 +174,31 @@ func TestBackends(t *testing.T) {
 			v.expect(20*time.Second, 0)
 			v.expect(30*time.Second, 0, 2, 3, 4)
 		},
-		"one of the lost backends returns": func(v service) {
+		"all backends die, and one returns": func(v service) {
 			v.crash(2, 3, 4)
-			v.expect(time.Minute, 2, 3, 4)
+			v.expect(20 * time.Second)
+			v.wantError(`no backend under the key "api"`, "no children to pick from") // the latter is from recent gRPC; see New
 			v.Start(3)
-			v.expect(5*time.Second, 3)
+			v.expect(10*time.Second, 3)
+		},
+		"the client is the last survivor, until a peer returns": func(v service) {
+			v.crash(1, 2, 3, 4)
+			v.expect(time.Minute, 2, 3, 4)
+			v.Start(1)
+			v.expect(25 * time.Second)
+		},
+		"all backends die before the cut": func(v service) {
+			v.crash(2, 3, 4)
+			v.expect(20 * time.Second)
+			v.cutOff(time.Minute, 0)
+			v.expect(20 * time.Second)
+		},
+		"draining backends die": func(v service) {
+			v.drain(true, 2, 3, 4)
+			v.crash(2, 3)
+			v.expect(20*time.Second, 4)
+			v.Crash(4)
+			v.expect(20 * time.Second)
 		},
 		"draining": func(v service) {
 			v.drain(true, 2)
@@ -194,10 +214,9 @@ func TestBackends(t *testing.T) {
 			v = v.dial(grpcresolver.NewWithLimit(v.App(0), v.key, identity, 30*time.Second))
 			v.conn.Connect()
 			v.expect(time.Second, 2, 3, 4)
-			v.crash(2, 3, 4)
+			v.crash(1, 2, 3, 4)
 			v.expect(30*time.Second, 2, 3, 4)
 			v.expect(15 * time.Second)
-			v.wantError(`no backend under the key "api"`, "no children to pick from") // the latter is from recent gRPC; see New
 			v.Start(3)
 			v.expect(10*time.Second, 3)
 		},
@@ -208,8 +227,9 @@ func TestBackends(t *testing.T) {
 			}
 		},
 		"all clients cut off": func(v service) {
-			v.cutOff(2*time.Minute, 0, 1)
-			v.expect(30*time.Second, 2, 3, 4)
+			v.cutOff(40*time.Second, 0, 1) // to the clients, this looks the same as the death of all backends
+			v.expect(30 * time.Second)
+			v.expect(40*time.Second, 2, 3, 4)
 		},
 		"crash before the cut": func(v service) {
 			v.Crash(3)
@@ -226,6 +246,9 @@ func TestBackends(t *testing.T) {
 			v.expect(time.Minute, 4)
 		},
 		"chaos": func(v service) {
+			// If the client's only peers are backends, then it either hears from a backend or is cut off, and always lists one.
+			v.leave(1)
+			v.Crash(1)
 			for _, f := range (fault.Chaos{From: v.s.Now()}).Schedule(v.Len(), v.s.Seed()) {
 				if f.Kind.OfNetwork() || !f.Concerns(0) { // the client must keep its node
 					v.s.Faults(f)
@@ -241,11 +264,11 @@ func TestBackends(t *testing.T) {
 		},
 	} {
 		for kind, opts := range map[string]*gossip.KeyOptions{"ephemeral": {Ephemeral: true, TTL: 12 * time.Second}, "permanent": nil} {
-			if opts == nil && name != "leave" && name != "crash and restart" {
+			if opts == nil && name != "leave" && name != "crash and restart" && !strings.Contains(name, "die") {
 				continue // in the other cases, an entry that also expires is the harder one to handle
 			}
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				if testing.Short() && (opts == nil || name != "client cut off" && name != "draining") {
+				if testing.Short() && (opts == nil || name != "client cut off" && name != "draining" && name != "all backends die, and one returns") {
 					t.Skip("simulates minutes of cluster time")
 				}
 				gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
@@ -272,12 +295,37 @@ func TestFirstCallWhileCutOff(t *testing.T) {
 	})
 }
 
+// TestFirstCallOmitsDeadBackends checks that a new channel ignores the permanent entries of backends that ended while gossip
+// worked, whether or not it still works.
+func TestFirstCallOmitsDeadBackends(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		v := newService(s, nil)
+		s.RunFor(3 * time.Second)
+		for i := 2; i <= 4; i++ { // a restart does not replace these entries
+			nodetest.Must(s, v.key.For(fmt.Sprint("old-", i)).Put(s.Context(), v.App(i), fmt.Sprint("old.", i), nil))
+		}
+		s.RunFor(time.Second)
+		v.leave(2)
+		v.crash(3, 4)
+		s.RunFor(30 * time.Second)
+		v.wantError("no backend")
+
+		v.Start(4)
+		s.RunFor(30 * time.Second)
+		v.cutOff(time.Minute, 0)
+		s.RunFor(20 * time.Second)
+		v = v.dial(grpcresolver.New(v.App(0), v.key, identity))
+		v.conn.Connect()
+		v.expect(time.Second, 4)
+	})
+}
+
 // TestLimitOmitsEarlierLosses checks that a new channel does not start the limit again for a backend that is long dead.
 func TestLimitOmitsEarlierLosses(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		v := newService(s, nil)
 		s.RunFor(3 * time.Second)
-		v.crash(2, 3, 4)
+		v.crash(1, 2, 3, 4)
 		s.RunFor(time.Minute)
 		v.dial(grpcresolver.NewWithLimit(v.App(0), v.key, identity, 30*time.Second)).wantError("no backend")
 		v.dial(grpcresolver.NewWithLimit(v.App(0), v.key, identity, -1)).wantError("negative limit")
