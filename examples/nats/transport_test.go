@@ -127,8 +127,7 @@ func BenchmarkTransport(b *testing.B) {
 	})
 }
 
-// TestSubjects pins the subjects, on which the broker's permissions and the nodes of other versions depend. They differ from
-// "grapevine.CLUSTER.link.>", on which earlier versions of this example speak another protocol.
+// TestSubjects pins the subjects, on which the broker's permissions and the nodes of other versions depend.
 func TestSubjects(t *testing.T) {
 	b := startBrokerWith(t, &server.Options{})
 	overheard := eavesdrop(t, b)

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// TestFormat1 opens a directory that release 1 wrote. If this test fails, upgraded nodes would lose their stored
+// TestFormat1 opens a frozen directory of format 1. If this test fails, upgraded nodes would lose their stored
 // data. To change the format, add a new version and keep reading this one.
 func TestFormat1(t *testing.T) {
 	dir := t.TempDir()

@@ -1,7 +1,6 @@
 package bottlenecktest
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,14 +19,6 @@ const (
 	seeds     = 3 // the first nodes are the seeds
 )
 
-// A node is a member of any release.
-type node interface {
-	members() int // the number of live members, including the node
-	put(key string, value []byte) error
-	entries() int // the number of entries that any node has put
-	Close() error
-}
-
 type nodeConfig struct {
 	name       string
 	transport  transport.Transport
@@ -36,7 +27,6 @@ type nodeConfig struct {
 	ping, dial time.Duration // the timers; 0 means the default
 }
 
-type startFunc func(context.Context, nodeConfig) (node, error)
 
 // A layout describes a cluster and its bottleneck.
 type layout struct {
@@ -49,8 +39,6 @@ type layout struct {
 	anySeed  bool // the only seed is "*", which needs a broker
 	hasSites bool // only the traffic between two sites is limited; see betweenSites
 	dialOnly bool // all nodes but the seeds are dial-only
-	release  int  // an earlier release that some nodes run, or 0
-	oldEvery int  // every so many nodes run that release; the default is 2
 }
 
 func (l layout) String() string {
@@ -60,9 +48,6 @@ func (l layout) String() string {
 	}
 	if l.anySeed {
 		name += "_any"
-	}
-	if l.release != 0 {
-		name += fmt.Sprint("_release_", l.release)
 	}
 	return name
 }
@@ -89,7 +74,7 @@ type cluster struct {
 	t       *testing.T
 	net     *bottleneck
 	listen  func(context.Context, transport.Addr, streamtransport.Options) (transport.Transport, error)
-	members []node
+	members []*node
 	written int     // the number of entries that the test has put
 	idle    float64 // the traffic before the fault, in units per second
 
@@ -98,15 +83,12 @@ type cluster struct {
 
 // play starts a cluster without a limit, waits until it is idle, sets the limit, and calls f.
 func (l layout) play(t *testing.T, f func(*cluster)) {
-	if l.release != 0 && released()[l.release] == nil {
-		t.Skipf("the code of release %d is in the history of the repository: run .ci/released/bottlenecks", l.release)
-	}
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
 		defer time.Sleep(time.Minute) // lets the goroutines of the network end
 		defer cancel()
 
-		c := &cluster{layout: l, t: t, members: make([]node, l.nodes)}
+		c := &cluster{layout: l, t: t, members: make([]*node, l.nodes)}
 		if l.unit == messages {
 			b := newBroker(ctx)
 			c.net, c.listen = b.bottleneck, b.listen
@@ -154,11 +136,7 @@ func (c *cluster) start(first, end int) {
 		if err != nil {
 			return err
 		}
-		start := startAdapter
-		if c.release != 0 && i%cmp.Or(c.oldEvery, 2) == 0 {
-			start = released()[c.release]
-		}
-		c.members[i], err = start(c.t.Context(), cfg)
+		c.members[i], err = startNode(c.t.Context(), cfg)
 		return err
 	})
 }

@@ -15,8 +15,7 @@
 // # Running the tests
 //
 // With -short, go test runs each case of ten nodes once. By default it adds those of up to 30 nodes, and GRAPEVINE_FULL=1 runs
-// every case ten times, or three times with 100 nodes. The cases with nodes of an earlier release are skipped unless
-// .ci/released/bottlenecks runs the tests. That script also measures the lowest capacity at which a cluster recovers:
+// every case ten times, or three times with 100 nodes. This command measures the lowest capacity at which a cluster recovers:
 //
-//	.ci/released/bottlenecks -v -run=TestLowestCapacity -lowest
+//	go test ./internal/acceptance/bottlenecktest -v -run=TestLowestCapacity -lowest
 package bottlenecktest

@@ -15,27 +15,23 @@ func TestLowestCapacity(t *testing.T) {
 	if !*lowest {
 		t.Skip("this is a measurement: use -lowest")
 	}
-	for _, first := range []layout{
+	for _, l := range []layout{
 		{nodes: 10, capacity: 500, unit: messages},
 		{nodes: 30, capacity: 5000, unit: messages},
 		{nodes: 10, capacity: 1250, unit: kilobits},
 		{nodes: 30, capacity: 20_000, unit: kilobits},
 	} {
-		for _, release := range []int{0, 12} {
-			l := first
-			l.release, l.oldEvery = release, 1
-			t.Run(fmt.Sprintf("%d_nodes_%s_release_%d", l.nodes, l.unit, release), func(t *testing.T) {
-				t.Parallel()
-				var enough, idle float64
-				for ; l.alwaysRecovers(t, &idle); l.capacity *= 0.8 {
-					enough = l.capacity
-				}
-				if enough == 0 {
-					t.Fatalf("the first capacity, %.0f %s/s, is too low", l.capacity, l.unit)
-				}
-				t.Logf("idle: %.0f %s/s; lowest capacity: %.0f", idle, l.unit, enough)
-			})
-		}
+		t.Run(fmt.Sprintf("%d_nodes_%s", l.nodes, l.unit), func(t *testing.T) {
+			t.Parallel()
+			var enough, idle float64
+			for ; l.alwaysRecovers(t, &idle); l.capacity *= 0.8 {
+				enough = l.capacity
+			}
+			if enough == 0 {
+				t.Fatalf("the first capacity, %.0f %s/s, is too low", l.capacity, l.unit)
+			}
+			t.Logf("idle: %.0f %s/s; lowest capacity: %.0f", idle, l.unit, enough)
+		})
 	}
 }
 

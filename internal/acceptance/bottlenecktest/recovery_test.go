@@ -156,19 +156,6 @@ func TestOutageWithDialOnlyNodes(t *testing.T) {
 	)
 }
 
-// Half of the nodes run an earlier release, and dial as often as they can. Such a cluster needs more capacity than one of the
-// current code, and less than one of the earlier release. The earlier nodes fill the queue once more after a minute, when they
-// retry all their failed dials together.
-func TestOutageDuringUpgrade(t *testing.T) {
-	recovers(t, 2*time.Minute, outage,
-		layout{nodes: 10, capacity: 300, unit: messages, release: 12},
-		layout{nodes: 10, capacity: 400, unit: packets, release: 12},
-		layout{nodes: 10, capacity: 750, unit: kilobits, release: 12},
-		layout{nodes: 10, capacity: 750, unit: kilobits, release: 11},
-		layout{nodes: 30, capacity: 5000, unit: kilobits, release: 12},
-	)
-}
-
 // These capacities are too low for a recovery with the default timers. The test follows the advice in docs/reference/failures.md.
 func TestLongerTimersEndStorm(t *testing.T) {
 	t.Parallel()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"slices"
 	"testing"
@@ -13,6 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/msgtransport"
 )
 
 // roll replaces all nodes twice, in batches, with nodes that have new names. Each old node writes an entry just before it stops. The
@@ -258,35 +259,32 @@ func TestReturnFromZero(t *testing.T) {
 	})
 }
 
-// A startFunc starts a node of some release, without keys, and with one named seed.
-type startFunc func(ctx context.Context, b *broker, name, seed string, logger *slog.Logger) (anyRelease, error)
-
-// anyRelease is a node of any release.
-type anyRelease interface {
-	io.Closer
-	AddInfo(key string, value []byte, ttl time.Duration) error
-	GetInfo(key string) ([]byte, error)
-	Shutdown(context.Context) error
+// startWithNamedSeed starts a node without keys, whose only seed is the given name.
+func startWithNamedSeed(ctx context.Context, b *broker, name, seed string, logger *slog.Logger) (*grapevine.Node, error) {
+	connect := func(ctx context.Context, inbox string, deliver func([]byte)) (msgtransport.Conn, error) {
+		return b.connect(ctx, name, inbox, deliver)
+	}
+	tr, err := msgtransport.Listen(ctx, transport.MakeAddr(network, name), msgtransport.Broker{Connect: connect}, nil)
+	if err != nil {
+		return nil, err
+	}
+	return grapevine.Start(ctx, grapevine.Config{
+		Cluster: clusterName, Name: name, Transport: tr, Seeds: []string{network + ":" + seed}, WaitReady: true, Logger: logger,
+	})
 }
 
 func TestChangeOverFromNamedSeeds(t *testing.T) {
 	t.Parallel()
-	t.Run("current", func(t *testing.T) { run(t, func(w *world) { changeOver(w, startAdapter) }) })
-	t.Run("release 12", func(t *testing.T) {
-		if released() == nil {
-			t.Skip("the code of release 12 is in the history of the repository: run .ci/full discovery")
-		}
-		run(t, func(w *world) { changeOver(w, released()) })
-	})
+	run(t, changeOver)
 }
 
-// changeOver follows the steps in docs/plugins.md. The old nodes must not notice the lobby.
-func changeOver(w *world, startOld startFunc) {
-	var old []anyRelease
+// changeOver follows the steps in docs/guide/brokers.md. The nodes with a named seed must not notice the lobby.
+func changeOver(w *world) {
+	var old []*grapevine.Node
 	var logs []*nodetest.Log
 	startNamed := func(name string) {
 		log := new(nodetest.Log)
-		n, err := startOld(w.t.Context(), w.broker, name, "old-0", log.Logger(slog.LevelInfo))
+		n, err := startWithNamedSeed(w.t.Context(), w.broker, name, "old-0", log.Logger(slog.LevelInfo))
 		w.check(err)
 		old, logs = append(old, n), append(logs, log)
 	}
@@ -305,14 +303,14 @@ func changeOver(w *world, startOld startFunc) {
 	nodes := w.start(3, both)
 	time.Sleep(time.Minute)
 
-	// After a rollback, an old node gets the checks that are meant for the process that had its name.
+	// If the change is undone, a node with a named seed gets the checks that are meant for the process that had its name.
 	listener, others := w.split(nodes)
 	w.shutDown(others[0])
 	startNamed(others[0].name)
 	nodes = append(w.start(3, spec{isPlaintext: true}), listener, others[1])
 	time.Sleep(5 * time.Minute)
 	for i, n := range slices.Backward(old) {
-		w.wantNoWarning("an old node", logs[i])
+		w.wantNoWarning("a node with a named seed", logs[i])
 		_, err := n.GetInfo("flag")
 		w.check(errors.Join(err, n.Shutdown(w.t.Context())))
 	}

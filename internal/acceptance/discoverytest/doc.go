@@ -16,6 +16,5 @@
 // # Running the tests
 //
 // With -short, go test runs each case with one seed, and by default with two. GRAPEVINE_FULL=1 runs 20 seeds, and measures clusters of
-// up to 100 nodes. A seed fixes the choices of the nodes and the losses, but not those of msgtransport. The case with nodes of an
-// earlier release is skipped unless ".ci/full discovery" runs the tests.
+// up to 100 nodes. A seed fixes the choices of the nodes and the losses, but not those of msgtransport.
 package discoverytest

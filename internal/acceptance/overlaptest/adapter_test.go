@@ -1,8 +1,7 @@
 package overlaptest
 
-// .ci/released/overlaps compiles this file again for each earlier release, with the packages of that release and with its
-// number added to the names "adapter" and "startAdapter". The file must therefore declare no other names, and use only the
-// public API of those releases.
+// .ci/released/overlaps compiles this file again with the packages of the latest release, and with "Released" added to the names
+// "adapter" and "startAdapter". The file must therefore declare no other names, and use only public API that the release has too.
 
 import (
 	"context"

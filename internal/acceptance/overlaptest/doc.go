@@ -24,7 +24,7 @@
 // # Running the tests
 //
 // By default, go test runs a fixed sample of the seeds and of the calls, and a smaller one with -short. GRAPEVINE_FULL=1 selects
-// the full size. The cases with a process of an earlier release are skipped unless .ci/released/overlaps runs the tests.
+// the full size. The cases with a process of the latest release are skipped unless .ci/released/overlaps runs the tests.
 //
 // GRAPEVINE_OVERLAPS=count,seed runs count random histories, starting at seed. GRAPEVINE_TRACE=1 prints each write to the
 // database and the warnings of the processes, and GRAPEVINE_TRACE=reads adds the reads:

@@ -2,7 +2,6 @@ package overlaptest
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -23,7 +22,7 @@ const (
 	takeoverText = "taking the store over"
 )
 
-// A node is the part of grapevine.Node that the tests use, in any release.
+// A node is the part of grapevine.Node that the tests use, in either release.
 type node interface {
 	// apply calls Put or Delete. The argument isStored is the value of WriteOptions.Stored.
 	apply(ctx context.Context, c change, isStored bool) error
@@ -59,7 +58,7 @@ func (e entries) count(prefix string) int {
 	return n
 }
 
-// A nodeConfig is the configuration of a node, in terms that all releases share.
+// A nodeConfig is the configuration of a node, in terms that both releases share.
 type nodeConfig struct {
 	settings
 	seed      uint64
@@ -73,38 +72,35 @@ type nodeConfig struct {
 // A startFunc calls grapevine.Start of one release.
 type startFunc func(context.Context, nodeConfig) (node, error)
 
-// A release is the number of a release of the library, or current.
+// A release says which code a process runs.
 type release int
 
-// current stands for the code of the working tree.
-const current release = 0
+const (
+	current  release = iota // the working tree
+	previous                // the latest release, whose processes an upgrade replaces
+)
 
-func (r release) String() string {
-	if r == current {
-		return "current"
-	}
-	return fmt.Sprintf("release_%d", int(r))
-}
+func (r release) String() string { return [...]string{current: "current", previous: "previous"}[r] }
 
 // starter returns the function that starts a node of the release, or nil if the test binary lacks its code.
 func (r release) starter() startFunc {
 	if r == current {
 		return startAdapter
 	}
-	return released()[r]
+	return released()
 }
 
 // need skips the test if the test binary lacks the code of the release.
 func (r release) need(t *testing.T) {
 	t.Helper()
 	if r.starter() == nil {
-		t.Skip("needs the code of earlier releases; run .ci/released/overlaps")
+		t.Skip("needs the code of the latest release; run .ci/released/overlaps")
 	}
 }
 
-// withEachPredecessor runs f as a subtest for the current code, and for release 12, which never takes a store over.
+// withEachPredecessor runs f as a subtest for an old process of each release.
 func withEachPredecessor(t *testing.T, f func(t *testing.T, old settings)) {
-	for _, r := range []release{current, 12} {
+	for _, r := range []release{current, previous} {
 		t.Run(r.String(), func(t *testing.T) {
 			r.need(t)
 			f(t, pod().of(r))

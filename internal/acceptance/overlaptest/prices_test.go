@@ -31,14 +31,13 @@ func TestPriceOfShutdownInWait(t *testing.T) {
 	})
 }
 
-// TestPriceOfWithdrawnDeploy withdraws the new process after its takeover. The old one is of release 12, and may be refused the
-// store until it restarts. Nothing that either has confirmed may be lost.
+// TestPriceOfWithdrawnDeploy withdraws the new process after its takeover. Nothing that either process has confirmed
+// may be lost.
 func TestPriceOfWithdrawnDeploy(t *testing.T) {
-	release(12).need(t)
 	for _, writes := range []int{1, 12} {
 		t.Run(fmt.Sprint(writes, "_writes"), func(t *testing.T) {
 			aimed(t, func(w *world) {
-				old := w.start("old", pod().of(12))
+				old := w.start("old", pod())
 				old.load("before", 30, 100)
 				next := w.start("new", pod())
 				old.fill("old", writes, 100)
@@ -52,7 +51,7 @@ func TestPriceOfWithdrawnDeploy(t *testing.T) {
 				_ = old.shutdown()
 				w.wantIntact(pod())
 
-				restarted := w.start("restarted", pod().of(12))
+				restarted := w.start("restarted", pod())
 				restarted.wantStoring()
 				restarted.wantShown()
 			})

@@ -46,11 +46,11 @@ func kinds() []kind {
 		{name: "lasting", share: 2, play: lastingTwins},
 		{name: "lasting_kept_ids", share: 1, play: lastingKeptIDs},
 		{name: "lasting_strangers", share: 1, play: lastingStrangers},
-		{name: "release_12_calm", share: 3, play: calmDeploy, predecessor: 12},
-		{name: "release_12_cluster", share: 1, play: calmDeploy, predecessor: 12, topology: cluster},
-		{name: "release_12_slow_start", share: 2, play: slowStart, predecessor: 12},
-		{name: "release_12_rough", share: 3, play: roughDeploy, predecessor: 12},
-		{name: "release_12_faults", share: 8, play: faultyStore, predecessor: 12},
+		{name: "upgrade_calm", share: 3, play: calmDeploy, predecessor: previous},
+		{name: "upgrade_cluster", share: 1, play: calmDeploy, predecessor: previous, topology: cluster},
+		{name: "upgrade_slow_start", share: 2, play: slowStart, predecessor: previous},
+		{name: "upgrade_rough", share: 3, play: roughDeploy, predecessor: previous},
+		{name: "upgrade_faults", share: 8, play: faultyStore, predecessor: previous},
 	}
 }
 

@@ -38,8 +38,7 @@ func TestMemberReturnsTwiceWithinASecond(t *testing.T) {
 	})
 }
 
-// TestDuplicateKeysInChunk loads chunks that contain each entry twice. Earlier releases could write such chunks for
-// descriptors.
+// TestDuplicateKeysInChunk loads chunks that contain each entry twice. A legacy chunk can have a descriptor twice.
 func TestDuplicateKeysInChunk(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
@@ -49,7 +48,7 @@ func TestDuplicateKeysInChunk(t *testing.T) {
 		mustStop(t, stop)
 		for key, value := range store.values {
 			if header, infos, ok := bytes.Cut(value, []byte("\n")); ok && bytes.HasPrefix(header, []byte("grapevine infos")) {
-				_, _, ping := protowire.ConsumeField(infos) // skip the leading ping field, which earlier releases did not write
+				_, _, ping := protowire.ConsumeField(infos) // skip the leading ping field, which a legacy chunk lacks
 				store.values[key] = slices.Concat(header, []byte("\n"), infos[ping:], infos[ping:])
 			}
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
-// Releases 9 and 10 deleted the chunks of a failed write in ascending order, so an interruption could leave the later ones after a
-// gap. Once the node has filled the gap, it cannot tell them from the chunks of another process. It must still store everything.
+// A store can have chunks after a gap, if its writer deleted the chunks of a failed write in ascending order, and was
+// interrupted. Once the node has filled the gap, it cannot tell them from the chunks of another process. It must still store everything.
 func TestChunksAfterGap(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(countingStore)

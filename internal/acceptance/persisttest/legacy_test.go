@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
-// TestOldStoreDoesNotReviveCollectedTombstones opens a Store written by release 3. That node deleted kept:collected
+// TestOldStoreDoesNotReviveCollectedTombstones opens a Store of legacy chunks. Its node deleted kept:collected
 // and kept:imported, ran for 30 hours, restored kept:imported with its old version, and deleted kept:recent. All
 // three tombstones are still in its chunks, but only the recent one may be loaded.
 func TestOldStoreDoesNotReviveCollectedTombstones(t *testing.T) {

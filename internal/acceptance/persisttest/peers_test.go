@@ -77,9 +77,9 @@ func TestRestartWithoutDiscovery(t *testing.T) {
 	}
 }
 
-// TestStoreOfEarlierRelease starts a node on a Store that has only an incarnation, as written by releases that did
-// not persist peers. The node must use it without a warning.
-func TestStoreOfEarlierRelease(t *testing.T) {
+// TestStoreWithoutPeers starts a node on a Store that has only an incarnation. The node must use it without
+// a warning.
+func TestStoreWithoutPeers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		last := uint64(time.Now().Add(time.Hour).UnixNano())
 		store := new(storage.Memory)
@@ -142,8 +142,8 @@ func withoutSeeds(value []byte) string {
 	return regexp.MustCompile(`,"seeds":\{.*?\}`).ReplaceAllString(string(value), "")
 }
 
-// TestStoredPeersAreDialedOnlyWithoutSeeds checks that the peers in a record of release 10, which has no hashes of the
-// seeds, are dialed only if the resolvers return no seed, and that a node never dials its own address.
+// TestStoredPeersAreDialedOnlyWithoutSeeds checks that the peers in a record without hashes of the
+// seeds are dialed only if the resolvers return no seed, and that a node never dials its own address.
 func TestStoredPeersAreDialedOnlyWithoutSeeds(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
@@ -261,8 +261,8 @@ func TestUnreadableStoredPeersAreIgnored(t *testing.T) {
 	for _, tt := range []struct{ name, value, want string }{
 		{name: "empty", value: "", want: "unexpected end"},
 		{name: "no JSON", value: "\x00\xff", want: "invalid character"},
-		{name: "of a later release", value: `{"version":2,"peers":{}}`, want: "peers"},
-		{name: "of a later release, alike", value: `{"version":2}`, want: "version 2"},
+		{name: "of a later format", value: `{"version":2,"peers":{}}`, want: "peers"},
+		{name: "of a later format, alike", value: `{"version":2}`, want: "version 2"},
 		{name: "too many", value: many, want: "17 peers"},
 		{name: "too long", value: strings.Repeat(" ", 1<<15) + "{}", want: "bytes exceed the limit"},
 		{name: "no address", value: `{"version":1,"peers":[{"network":"mem"}]}`,

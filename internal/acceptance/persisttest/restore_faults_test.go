@@ -223,8 +223,8 @@ func TestDamagedChunkDoesNotPreventCompaction(t *testing.T) {
 	})
 }
 
-// TestPersistedDescriptorsAreExpired checks that member descriptors are persisted in an expired form. An earlier
-// release that loads the Store then does not republish members that are gone.
+// TestPersistedDescriptorsAreExpired checks that member descriptors are persisted in an expired form. A node
+// that loads the Store then does not republish members that are gone.
 func TestPersistedDescriptorsAreExpired(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory

@@ -37,7 +37,7 @@ func aloneConfig(name string, keepsID bool, store storage.Store) gossip.Config {
 type sharing struct {
 	at      int  // the call of node a before which node b first writes
 	keepsID bool // whether the nodes use KeepNodeID
-	isBlind bool // whether node b writes only once, and without a check, as release 11 does
+	isBlind bool // whether node b writes only once, and without a check
 }
 
 // A sharingResult says what went wrong in one run.
@@ -215,7 +215,7 @@ func TestRenamedNode(t *testing.T) {
 			}
 		})
 	})
-	t.Run("takes over a late index whose chunks release 10 has deleted", func(t *testing.T) {
+	t.Run("takes over a late index whose chunks are gone", func(t *testing.T) {
 		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
 			store := newJournalStore()
 			b := start(t, aloneConfig("b", true, store))

@@ -39,9 +39,9 @@ func TestStoreRemembersIncarnation(t *testing.T) {
 	})
 }
 
-// TestIncarnationOfReleasedNodeIsRead starts a node with an incarnation persisted by release 1 and a clock that is
+// TestStoredIncarnationIsRead starts a node with a frozen incarnation and a clock that is
 // behind it. The new incarnation must be slightly higher.
-func TestIncarnationOfReleasedNodeIsRead(t *testing.T) {
+func TestStoredIncarnationIsRead(t *testing.T) {
 	record, err := os.ReadFile("testdata/released-incarnation")
 	if err != nil {
 		t.Fatal(err)

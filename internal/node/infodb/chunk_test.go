@@ -22,7 +22,7 @@ func body(key, value string, wall, ttl int64) wire.Body {
 	return wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: wall}, TTL: ttl, State: state}.With(key, value)
 }
 
-// legacyChunk encodes a chunk as release 3 did, at the given wall time. Each entry has an age of a nanosecond.
+// legacyChunk encodes a chunk without a chunkMeta, at the given wall time. Each entry has an age of a nanosecond.
 func legacyChunk(at int64, bodies ...wire.Body) string {
 	b := fmt.Appendf(nil, "grapevine infos 1 %d\n", at)
 	for _, body := range bodies {
@@ -104,17 +104,17 @@ func TestRecordsOfChunks(t *testing.T) {
 		"legacy leftover":                {chunks: []string{legacyChunk(at, k("new", 2, 0)), legacyChunk(at, k("old", 1, 0))}, want: "new for 30h"},
 		"legacy write at the same time":  {chunks: []string{legacyChunk(at, k("old", 1, 0)), legacyChunk(at, k("new", 2, 0))}, want: "new for 30h"},
 
-		"release 2, tombstone within its TTL": {chunks: []string{legacyChunk(at, k("deleted", 1, 31*hour))}, want: "deleted for 0h"},
-		"release 2, tombstone past its TTL":   {chunks: []string{legacyChunk(at, k("deleted", 1, 29*hour))}, want: "absent"},
-		"release 2, permanent tombstone":      {chunks: []string{legacyChunk(at, k("deleted", 1, 0))}, want: "deleted for 0h"},
-		"release 2, expired entry":            {chunks: []string{legacyChunk(at, k("expired", 1, hour))}, want: "expired for 0h"},
+		"no uptime, tombstone within its TTL": {chunks: []string{legacyChunk(at, k("deleted", 1, 31*hour))}, want: "deleted for 0h"},
+		"no uptime, tombstone past its TTL":   {chunks: []string{legacyChunk(at, k("deleted", 1, 29*hour))}, want: "absent"},
+		"no uptime, permanent tombstone":      {chunks: []string{legacyChunk(at, k("deleted", 1, 0))}, want: "deleted for 0h"},
+		"no uptime, expired entry":            {chunks: []string{legacyChunk(at, k("expired", 1, hour))}, want: "expired for 0h"},
 		"dropped entry without a TTL":         {chunks: []string{legacyChunk(at, k("expired", 1, 0))}, want: "absent"},
 		"dropped entry with a TTL":            {chunks: []string{legacyChunk(at, dropped)}, want: "absent"},
 
-		"release 3, collected tombstone": {want: "absent", chunks: []string{
+		"uptime, collected tombstone": {want: "absent", chunks: []string{
 			legacyChunk(at, k("deleted", 1, 0), uptime("10 x")), legacyChunk(at, uptime("30 x")), legacyChunk(at, uptime("40 x")),
 		}},
-		"release 3, uptime": {want: "deleted for 3h", chunks: []string{
+		"uptime, retained tombstone": {want: "deleted for 3h", chunks: []string{
 			legacyChunk(at, k("deleted", 1, 0)), legacyChunk(at, uptime("10 x")), legacyChunk(at, uptime("13 x"), body("other", "20", 1, 0)),
 			legacyChunk(at, uptime("11 x")), legacyChunk(at, uptime("99999999999999 x")),
 		}},
@@ -142,7 +142,7 @@ func TestLegacyChunkIsReportedAndNotMerged(t *testing.T) {
 	}
 }
 
-// Only a live descriptor gets the TTL that makes earlier releases discard it.
+// Only a live descriptor gets the TTL that makes it expire at once.
 func TestDeletedDescriptorKeepsItsTTL(t *testing.T) {
 	s := new(pickyStore)
 	db, _ := load(t, s)

@@ -6,7 +6,7 @@ import (
 )
 
 // TestDerivedIndexIsNotShorter starts with an unreadable primary index, after a first merge has crashed between the two copies of its
-// index. The fence of that start may arrive after a later run has confirmed chunk 4, which an earlier release would then delete.
+// index. The fence of that start may arrive after a later run has confirmed chunk 4, which would then be outside the range.
 func TestDerivedIndexIsNotShorter(t *testing.T) {
 	s := threeChunks(t)
 	s.plant(primaryKey, index(1, 5))

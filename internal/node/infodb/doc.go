@@ -14,8 +14,8 @@
 //
 // Small chunks at the end of the log, called the tail, are merged from time to time. When the log has grown to
 // twice the size of the data, the caller asks for a rewrite, which appends all entries as new chunks and deletes
-// the old ones. Neither operation ever leaves a gap in the numbering, because earlier releases treat a gap as
-// corruption.
+// the old ones. Neither operation ever leaves a gap in the numbering, because Read treats a gap as
+// damage.
 //
 // # The index
 //

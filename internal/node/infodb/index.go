@@ -116,8 +116,8 @@ func (db *DB) Open(ctx context.Context) error {
 // reconcile returns the index to use, given two valid copies.
 //
 // If they differ, a write of the index was interrupted. Each range then holds all acknowledged entries, so reconcile
-// takes the later one, which lets the node delete the chunks that a rewrite has replaced. But release 9 and earlier have no
-// fence, and may have deleted the chunks of a rewrite before its index arrived. So the earlier range stays if the later one
+// takes the later one, which lets the node delete the chunks that a rewrite has replaced. But a store that was written without the
+// fence may have lost the chunks of a rewrite before its index arrived. So the earlier range stays if the later one
 // has lost its first chunk, or its last.
 func (db *DB) reconcile(ctx context.Context, primary, copied infoIndex) (infoIndex, error) {
 	index := primary

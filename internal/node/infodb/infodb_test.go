@@ -64,7 +64,7 @@ func TestReadReturnsLastWriteOfEachKey(t *testing.T) {
 	}
 }
 
-// TestIndexFormat pins the JSON of the index, which earlier releases read.
+// TestIndexFormat pins the JSON of the index, which is a stored format.
 func TestIndexFormat(t *testing.T) {
 	var store storage.Memory
 	db, _ := load(t, &store)

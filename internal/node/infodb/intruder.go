@@ -54,7 +54,7 @@ func (db *DB) checkWriter(ctx context.Context, key string, index infoIndex) erro
 		case isUnreadable:
 			return errUnknownWriter
 		case isGone:
-			if index.First == own.First { // it covers no chunk, because release 10 has deleted them
+			if index.First == own.First { // it covers no chunk, because a writer without the fence has deleted them
 				return nil
 			}
 		}

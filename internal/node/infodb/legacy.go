@@ -10,14 +10,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// This file reads legacy chunks, which earlier releases wrote.
+// This file reads legacy chunks, which are those without a chunkMeta.
 //
-// Those releases leave tombstones in their chunks after garbage-collecting them. Restoring such a tombstone would
-// delete a key that has been written again since, so legacy chunks are read with the retention rules of the release
-// that wrote them. The node then rewrites the store in the current format.
+// Such chunks can hold tombstones that their writer had already garbage-collected. Restoring such a tombstone would
+// delete a key that has been written again since, so legacy chunks are read with the retention rules of their
+// writer. The node then rewrites the store in the current format.
 
-// legacyUptimeKey equals gossip.KeyNetworkUptime. The entry holds a counter of the cluster's uptime, which an
-// earlier release (release 3 in the CHANGELOG) uses to compute the age of its persisted tombstones.
+// legacyUptimeKey is the reserved key of a counter of the cluster's uptime. If legacy chunks have that entry, it gives the
+// age of their tombstones.
 const legacyUptimeKey = "network-uptime"
 
 // legacyClock reconstructs from the uptime counter how long the cluster ran while the legacy chunks were written.
@@ -51,8 +51,7 @@ func (c *legacyClock) advance(infos []wire.Info) int64 {
 }
 
 // The method age makes rec older by the time that has passed since its chunk was written. rec is a tombstone or
-// expired record from a chunk that an earlier release wrote. The result is false if that release would have
-// discarded rec by now.
+// expired record from a legacy chunk. The result is false if the chunk's writer would have discarded rec by now.
 func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool {
 	switch {
 	case rec.State == wire.Expired && (rec.TTL() == 0 || rec.Stamp().Logical > 0):
@@ -60,8 +59,7 @@ func (c *legacyClock) age(rec *core.Record, from *chunkTimes, now core.Now) bool
 		// because it does not stand for a deletion.
 		return false
 	case c.count == 0:
-		// There is no uptime counter, so the chunk comes from one of the first two releases. In those releases, a
-		// tombstone has a TTL that runs on the wall clock.
+		// In a store without the uptime counter, a tombstone has a TTL that runs on the wall clock.
 		age := ageAt(now.Wall, from.at, now.Mono-rec.Born)
 		return rec.State != wire.Tombstone || rec.TTL() == 0 || age < rec.TTL()
 	}

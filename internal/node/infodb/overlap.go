@@ -158,7 +158,7 @@ func (db *DB) checkAgain(ctx context.Context) error {
 		}
 		hasIndex = hasIndex || index.Next > 0 && !isOwn
 	}
-	// A process of release 12 can overwrite the chunks of a rewrite without a change of the index. And any process can have
+	// A stalled write of another process can overwrite the chunks of a rewrite without a change of the index. And any process can have
 	// created the log, if this run has found none.
 	first := db.chunks.Load().index.First
 	if known.Next > 0 {
@@ -204,7 +204,7 @@ func (db *DB) checkRewrite(ctx context.Context) error {
 }
 
 // advanceIndex adds a spare chunk to the range of c and of the current layout. Once the fence has stored that index, every other
-// process that checks the store stops writing, even if it runs release 12.
+// process that checks the store stops writing.
 func (db *DB) advanceIndex(c *chunks) {
 	coversLeftovers := db.end > max(c.index.Next, c.next+1)
 	isFarAhead := c.index.Next >= c.next+2*db.tailChunks // a start reads every number of the range

@@ -36,8 +36,8 @@ func hashRecords(seed maphash.Seed, recs map[string]*core.Record) (sum uint64) {
 	return sum
 }
 
-// hashValue hashes all that v refers to, apart from functions and the store. It uses reflection, so that it works for the DB of
-// each release, and cannot miss a new field.
+// hashValue hashes all that v refers to, apart from functions and the store. It uses reflection, so that it cannot miss a
+// new field.
 func hashValue(seed maphash.Seed, v reflect.Value) (sum uint64) {
 	add := func(x uint64) { sum = maphash.Comparable(seed, [2]uint64{sum, x}) }
 	switch v.Kind() {

@@ -12,29 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/wire"
-	"github.com/grapevine-go/grapevine/storage"
 )
-
-// A startFunc opens and reads a store with the code of one release.
-type startFunc func(context.Context, storage.Store, core.Now) (loaded, error)
-
-// loaded is the result of a start.
-type loaded struct {
-	db interface {
-		Write(ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool) error
-	}
-	records      []*core.Record
-	damaged      []error
-	errChunkLost error
-	errLost      error // nil for a release that does not check its store
-}
-
-func startCurrent(ctx context.Context, store storage.Store, now core.Now) (loaded, error) {
-	db := infodb.New(store, owner, core.Timers{})
-	db.Shrink()
-	db, found, err := db.Load(ctx, func() core.Now { return now })
-	return loaded{db, found.Records, found.Damaged, infodb.ErrChunkLost, infodb.ErrLost}, err
-}
 
 // A promise is what the acknowledged writes of one key require of every later start.
 type promise struct {
@@ -49,13 +27,6 @@ type state struct {
 	promises   map[string]promise
 	writes     int64 // the number of writes so far, which is also the time
 	writesLeft int
-	release    int // the release that runs next, or current
-
-	mayGetGap    bool // whether a write that was pending when the release changed may leave a gap in the log
-	mayUseDoomed bool // whether the current code has relied on the copy of the index while a Delete of release 9 was pending
-	hasOrphans   bool // whether an earlier release may have left chunks after a gap above the index
-	hasLateFirst bool // whether an earlier release has left a pending index in a store without one
-	mayShrink    bool // whether release 10 has left a pending index that ends before the stored one
 }
 
 func (s state) clone() state {
@@ -90,11 +61,10 @@ const (
 type process struct {
 	*state
 	store *faultyStore
-	loaded
+	db    *infodb.DB
 
 	all, changed map[string]*core.Record
 	mustRewrite  bool
-	isUnmixed    bool // whether the current code has run the whole history
 	isRunning    bool // whether the process has started, and has not begun its last write
 	isRecovering bool // whether the faults have ended; see search.recover
 	problems     []string
@@ -115,11 +85,13 @@ func (p *process) check(ok bool, problem string) {
 }
 
 // start reports whether the process is running.
-func (p *process) start(start startFunc) bool {
-	var err error
+func (p *process) start() bool {
 	at := p.now()
 	at.Wall += 500 // a run starts after the writes of the previous one; storage.Store says what a clock that goes back can cause
-	p.loaded, err = start(context.Background(), p.store, at)
+	db := infodb.New(p.store, owner, core.Timers{})
+	db.Shrink()
+	db, found, err := db.Load(context.Background(), func() core.Now { return at })
+	p.db = db
 	if p.store.isCrashed {
 		return false
 	}
@@ -127,7 +99,7 @@ func (p *process) start(start startFunc) bool {
 		p.check(len(p.store.unreadable) > 0 || p.store.hasFailed, failedStart)
 		return false
 	}
-	for _, rec := range p.records {
+	for _, rec := range found.Records {
 		p.all[rec.Key()] = rec
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.promises)) {
@@ -140,7 +112,7 @@ func (p *process) start(start startFunc) bool {
 			p.check(got.Body().Stamp.Wall >= want.version, lostEntry)
 		}
 	}
-	p.mustRewrite = len(p.damaged) > 0
+	p.mustRewrite = len(found.Damaged) > 0
 	p.check(!p.mustRewrite, falseDamage)
 	p.isRunning = true
 	return true
@@ -177,12 +149,10 @@ func (p *process) write(kind rune) {
 		p.set("large2", 800)
 	}
 	p.store.begin("write " + string(kind))
-	if db, ok := p.db.(*infodb.DB); ok {
-		if kind == appendLast {
-			db.Stop()
-		}
-		p.lookForLoss()
+	if kind == appendLast {
+		p.db.Stop()
 	}
+	p.lookForLoss()
 	recs, isRewrite := slices.Collect(maps.Values(p.changed)), kind == rewriteAll || p.mustRewrite
 	if isRewrite {
 		maps.DeleteFunc(p.all, func(_ string, rec *core.Record) bool { return rec.State != wire.Live })
@@ -191,8 +161,8 @@ func (p *process) write(kind rune) {
 	slices.SortFunc(recs, func(a, b *core.Record) int { return strings.Compare(a.Key(), b.Key()) })
 
 	var err error
-	if db, ok := p.db.(*infodb.DB); ok && db.MustClaim() {
-		err = db.Claim(context.Background(), p.now(), owner.Cluster, 0)
+	if p.db.MustClaim() {
+		err = p.db.Claim(context.Background(), p.now(), owner.Cluster, 0)
 	}
 	if err == nil || isRewrite && errors.Is(err, infodb.ErrLost) { // only a rewrite can end the loss that has stopped the claim
 		p.check(err == nil, falseAlarm)
@@ -200,12 +170,12 @@ func (p *process) write(kind rune) {
 	}
 	switch couldRead := len(p.store.unreadable) == 0; {
 	case p.store.isCrashed, errors.Is(err, infodb.ErrChanged):
-	case errors.Is(err, p.errChunkLost):
+	case errors.Is(err, infodb.ErrChunkLost):
 		p.check(!couldRead, falseDamage)
 		p.mustRewrite = true
 	case errors.Is(err, infodb.ErrOtherStore):
 		p.check(false, falseIntruder)
-	case err != nil && errors.Is(err, p.errLost):
+	case errors.Is(err, infodb.ErrLost):
 		p.check(false, falseAlarm)
 		p.mustRewrite = true
 	case err != nil:
@@ -216,7 +186,7 @@ func (p *process) write(kind rune) {
 			p.promises[key] = promise{rec.Body().Stamp.Wall, isDeleted, isDeleted}
 		}
 		isFlawless := couldRead && !p.store.hasFailed && kind != appendLast
-		p.check(!isFlawless || !p.isUnmixed || !hasLeftovers(p.disk, !p.isRecovering, true), leakedChunk)
+		p.check(!isFlawless || !hasLeftovers(p.disk, !p.isRecovering, true), leakedChunk)
 		clear(p.changed)
 		p.mustRewrite = false
 	}
@@ -227,11 +197,11 @@ func (p *process) write(kind rune) {
 func (p *process) lookForLoss() {
 	faultsLeft := p.faultsLeft
 	p.faultsLeft = 0
-	err := p.db.(*infodb.DB).Check(context.Background())
+	err := p.db.Check(context.Background())
 	for errors.Is(err, infodb.ErrChanged) && p.reload() {
-		err = p.db.(*infodb.DB).Check(context.Background())
+		err = p.db.Check(context.Background())
 	}
-	err = cmp.Or(err, p.db.(*infodb.DB).Scrub(context.Background(), func() bool { return true }))
+	err = cmp.Or(err, p.db.Scrub(context.Background(), func() bool { return true }))
 	p.faultsLeft = faultsLeft
 	p.check(!errors.Is(err, infodb.ErrOtherStore), falseIntruder)
 	p.check(err == nil, falseAlarm)
@@ -242,7 +212,7 @@ func (p *process) lookForLoss() {
 // It reports whether it has succeeded.
 func (p *process) reload() bool {
 	p.store.log = append(p.store.log, event{what: "  reload"})
-	db, found, err := p.db.(*infodb.DB).Reload(context.Background(), p.now, false)
+	db, found, err := p.db.Reload(context.Background(), p.now, false)
 	if err != nil {
 		return false
 	}

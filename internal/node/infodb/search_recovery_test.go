@@ -3,8 +3,6 @@ package infodb_test
 import (
 	"context"
 	"slices"
-
-	"github.com/grapevine-go/grapevine/internal/node/infodb"
 )
 
 // recoveryWrites is the number of calls of Write within which one must succeed once the faults have ended. The search has no
@@ -18,23 +16,19 @@ const idleReads = 3
 // checkRecovery ends the faults after the run of p, and checks that the store returns to normal. It checks each state once, before
 // explore visits it, and does not change the state. history has led to that state.
 func (s *search) checkRecovery(p *process, history []event) {
-	if p.release != current || s.visited[s.keyOf(p.state.hash(s.seed))] {
+	if s.visited[p.state.hash(s.seed)] {
 		return
 	}
 	st := p.state.clone()
 	st.endFaults()
 	st.writesLeft = 0
 	p.isRunning = p.isRunning && !p.store.isCrashed
-	if !p.isRunning && !s.isNew(s.recovered, st.hash(s.seed)) {
+	if !p.isRunning && !isNew(s.recovered, st.hash(s.seed)) {
 		return // many states differ only in their failed writes, and in the faults and writes that are left
 	}
 	p.state, p.problems = &st, nil
 	p.store.disk, p.store.chooser, p.store.log = &st.disk, new(chooser), []event{{what: "the faults end"}}
 	problems, log := s.recover(p)
-	isTakeover := st.hasOrphans && slices.Contains(problems, falseIntruder) // Check reports that with an error, which is a false alarm too
-	problems = slices.DeleteFunc(problems, func(problem string) bool {
-		return problem == falseIntruder && isTakeover || problem == falseAlarm && (isTakeover || st.hasLateFirst)
-	})
 	s.record(slices.DeleteFunc(problems, st.excuses), slices.Concat(history, log))
 }
 
@@ -57,9 +51,9 @@ func (s *search) recover(p *process) (problems []string, log []event) {
 	restart := func() bool {
 		p.store.log = append(p.store.log, event{what: "start"})
 		next := newProcess(p.state, p.store.chooser)
-		next.isUnmixed, next.problems, next.store.log = p.isUnmixed, p.problems, p.store.log
+		next.problems, next.store.log = p.problems, p.store.log
 		p = next
-		return p.start(s.code[current])
+		return p.start()
 	}
 	if !p.isRunning && !restart() {
 		return p.problems, p.store.log
@@ -72,13 +66,11 @@ func (s *search) recover(p *process) (problems []string, log []event) {
 		}
 	}
 	p.check(len(p.changed) == 0, noRecovery)
-	if _, ok := p.db.(*infodb.DB); ok { // otherwise, the code of release 10 stands in for the current code
-		p.lookForLoss() // also reads a compaction back, and may replace p.db
-		p.store.calls = calls{}
-		p.check(p.db.(*infodb.DB).Check(context.Background()) == nil, falseAlarm)
-		p.check(p.store.calls.reads <= idleReads && p.store.calls.writes == 0, busyStore)
-	}
-	if restart() && p.isUnmixed {
+	p.lookForLoss() // also reads a compaction back, and may replace p.db
+	p.store.calls = calls{}
+	p.check(p.db.Check(context.Background()) == nil, falseAlarm)
+	p.check(p.store.calls.reads <= idleReads && p.store.calls.writes == 0, busyStore)
+	if restart() {
 		p.check(!hasLeftovers(p.disk, true, false), leakedChunk)
 	}
 	return p.problems, p.store.log

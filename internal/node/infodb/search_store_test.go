@@ -2,12 +2,10 @@ package infodb_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/grapevine-go/grapevine/storage"
@@ -64,54 +62,6 @@ type disk struct {
 func (d disk) clone() disk {
 	d.cells = maps.Clone(d.cells)
 	return d
-}
-
-// pendingChunks reports whether a failed Put of a chunk may still take effect, and whether a failed Delete may.
-func (d disk) pendingChunks() (hasPut, hasDelete bool) {
-	for key, c := range d.cells {
-		if key == primaryKey || key == copyKey {
-			continue
-		}
-		for _, value := range c.pending {
-			hasPut, hasDelete = hasPut || value != "", hasDelete || value == ""
-		}
-	}
-	return hasPut, hasDelete
-}
-
-// hasPutAfterGap reports whether a failed Put would store a chunk whose predecessor is missing.
-func (d disk) hasPutAfterGap() bool {
-	for key, c := range d.cells {
-		n, _ := strconv.Atoi(strings.TrimPrefix(key, primaryKey+"."))
-		if n > 1 && len(c.pending) > 0 && d.cells[chunk(n-1)].value == "" {
-			return true
-		}
-	}
-	return false
-}
-
-// mayHaveOrphans reports whether a chunk above the range of the primary index follows one that is missing, or whose Delete is pending.
-func (d disk) mayHaveOrphans() bool {
-	index := struct{ Next int }{Next: 1} // for a missing index
-	_ = json.Unmarshal([]byte(d.cells[primaryKey].value), &index)
-	for key, c := range d.cells {
-		n, _ := strconv.Atoi(strings.TrimPrefix(key, primaryKey+"."))
-		if previous := d.cells[chunk(n-1)]; n > index.Next && c.value != "" && (previous.value == "" || slices.Contains(previous.pending, "")) {
-			return true
-		}
-	}
-	return false
-}
-
-// hasShorterIndex reports whether a failed write would move the end of the primary index back.
-func (d disk) hasShorterIndex() bool {
-	end := func(value string) int {
-		var index struct{ Next int }
-		_ = json.Unmarshal([]byte(value), &index) // a missing index ends at 0
-		return index.Next
-	}
-	c := d.cells[primaryKey]
-	return slices.ContainsFunc(c.pending, func(value string) bool { return isIndex(value) && end(value) < end(c.value) })
 }
 
 // A faultyStore is an exact model of the contract of storage.Store, for one process. Each call may fail, and each Get may
@@ -186,13 +136,6 @@ func (s *faultyStore) mayDamage() {
 	if key := s.fault(primaryKey, copyKey); key != "" {
 		s.cells[key] = cell{value: "garbage"}
 		s.log = append(s.log, event{what: "  DAMAGE", key: key})
-	}
-}
-
-// settle lets each key keep one of its possible values.
-func (s *faultyStore) settle() {
-	for _, key := range slices.Sorted(maps.Keys(s.cells)) {
-		s.cells[key] = cell{value: s.read(key)}
 	}
 }
 

@@ -12,19 +12,13 @@ import (
 	"testing"
 )
 
-// current stands for the code in this directory where a release's number is expected.
-const current = 0
-
 // A bound limits the histories of a search.
 type bound struct{ faults, writes int }
 
 // bounds returns the sizes of the searches. GRAPEVINE_EXHAUSTIVE=1 selects the full size.
-func bounds(isMixed bool) []bound {
-	isFull := os.Getenv("GRAPEVINE_EXHAUSTIVE") != ""
+func bounds() []bound {
 	switch {
-	case isFull && isMixed:
-		return []bound{{3, 2}, {1, 3}}
-	case isFull:
+	case os.Getenv("GRAPEVINE_EXHAUSTIVE") != "":
 		return []bound{{3, 2}, {2, 3}, {1, 4}}
 	case testing.Short():
 		return []bound{{1, 2}, {2, 1}}
@@ -44,54 +38,14 @@ var beginnings = []string{"", "aaa", "aa", "l"}
 // failed write, and that result vanishes again, it excuses a false report of damage, loss or another process, and a
 // leftover chunk. storage.Store states those limits.
 // It never excuses a lost entry, or one that returns. Every state must also pass checkRecovery.
-func TestStoreFaults(t *testing.T) { searchAll(t, []int{current}, nil) }
-
-// TestStoreFaultsAcrossReleases is like TestStoreFaults, but an earlier release runs the first or the last processes. These
-// releases have faults of their own, so the search leaves out:
-//   - an upgrade of a store that the release itself could no longer read correctly;
-//   - faults after a rollback, and damaged indexes;
-//   - failed writes that are still pending after release 9 has started.
-//
-// It also excuses what no start can foresee, because those releases do not keep the invariants:
-//   - a false report of damage, if a pending write of a chunk may leave a gap. At an upgrade, that is a Delete, or a Put after
-//     a missing chunk. At a rollback, it is any write;
-//   - a false report of another process during the recovery, if an interrupted cleanup of the release has left chunks after a gap above
-//     the index. Once an append has closed the gap, they look exactly like those of a running process, so the node takes the store over.
-//     TestChunksAfterGap in package persisttest checks that this loses nothing;
-//   - a false report of loss during the recovery, if the first index of the release was pending at the upgrade. The node may see it, and
-//     then a shorter one that an earlier process of the current code has left pending. It rewrites the log;
-//   - a deleted entry that returns, if a Delete of release 9 was pending at the upgrade, and the primary index is then unreadable;
-//   - an entry that is lost or returns, if release 10 has left a pending index that ends too early, and a failed write also vanishes.
-func TestStoreFaultsAcrossReleases(t *testing.T) {
-	if len(released()) == 0 {
-		t.Skip("needs the code of earlier releases; run .ci/released/stores")
-	}
-	t.Run("finds the faults of release 10", func(t *testing.T) {
-		s := newSearch(nil)
-		s.code[current] = s.code[10]
-		s.explore(s.begin(t, "aa", bound{faults: 2, writes: 1}), nil)
-		t.Logf("%d runs: %v", s.runs, s.counts)
-		if s.counts[deletedIndex] == 0 || s.counts[lostEntry] == 0 {
-			t.Error("want a deleted index and a lost entry")
-		}
-	})
-	releases := slices.Sorted(maps.Keys(released()))
-	t.Run("upgrade", func(t *testing.T) { searchAll(t, releases, nil) })
-	t.Run("rollback", func(t *testing.T) { searchAll(t, []int{current}, releases) })
-}
-
-// searchAll searches the histories that begin with any release in from, continue with the current code, and may end with any release
-// in to. One search covers all of those releases, because their histories have most states in common.
-func searchAll(t *testing.T, from, to []int) {
-	for _, b := range bounds(from[0] != current || to != nil) {
+func TestStoreFaults(t *testing.T) {
+	for _, b := range bounds() {
 		for _, beginning := range beginnings {
 			t.Run(fmt.Sprintf("faults=%d/writes=%d/after=%s", b.faults, b.writes, beginning), func(t *testing.T) {
 				t.Parallel()
-				s := newSearch(to)
-				for _, s.from = range from {
-					s.explore(s.begin(t, beginning, b), nil)
-				}
-				t.Logf("%d states, %d runs, %d excused, %d states left out", len(s.visited), s.runs, s.excused, s.leftOut)
+				s := newSearch()
+				s.explore(begin(t, beginning, b), nil)
+				t.Logf("%d states, %d runs, %d excused", len(s.visited), s.runs, s.excused)
 				for _, problem := range slices.Sorted(maps.Keys(s.counts)) {
 					var lines strings.Builder
 					for _, e := range s.examples[problem] {
@@ -106,32 +60,28 @@ func searchAll(t *testing.T, from, to []int) {
 
 // A search visits every state that a store can have between two processes. A run is the life of one process.
 type search struct {
-	from      int   // the release with which the current history has begun
-	to        []int // the releases with which it may end
-	code      map[int]startFunc
 	visited   map[uint64]bool // by state.hash
 	running   map[uint64]bool // the processes whose further writes have been tried, by process.hash
 	recovered map[uint64]bool // the states without faults from which a new process has recovered, by state.hash
 	seed      maphash.Seed
 
-	runs, excused, leftOut int
-	counts                 map[string]int     // by problem
-	examples               map[string][]event // the shortest history with each problem
+	runs, excused int
+	counts        map[string]int     // by problem
+	examples      map[string][]event // the shortest history with each problem
 }
 
-func newSearch(to []int) *search {
-	s := &search{to: to, code: map[int]startFunc{current: startCurrent},
+func newSearch() *search {
+	return &search{
 		visited: map[uint64]bool{}, running: map[uint64]bool{}, recovered: map[uint64]bool{},
-		seed: maphash.MakeSeed(), counts: map[string]int{}, examples: map[string][]event{}}
-	maps.Copy(s.code, released())
-	return s
+		seed: maphash.MakeSeed(), counts: map[string]int{}, examples: map[string][]event{},
+	}
 }
 
 // begin returns the state after the given writes, with the faults and writes of b still to come.
-func (s *search) begin(t *testing.T, writes string, b bound) state {
-	first := state{disk: disk{cells: map[string]cell{}}, promises: map[string]promise{}, release: s.from}
+func begin(t *testing.T, writes string, b bound) state {
+	first := state{disk: disk{cells: map[string]cell{}}, promises: map[string]promise{}}
 	p := newProcess(&first, new(chooser))
-	p.start(s.code[s.from])
+	p.start()
 	for _, kind := range writes {
 		p.write(kind)
 	}
@@ -144,43 +94,19 @@ func (s *search) begin(t *testing.T, writes string, b bound) state {
 
 // explore tries every run that can follow before, and explores the states that they leave. history has led to before.
 func (s *search) explore(before state, history []event) {
-	if !s.isNew(s.visited, before.hash(s.seed)) {
+	if !isNew(s.visited, before.hash(s.seed)) {
 		return
 	}
-	isBeforeUpgrade := before.release != current && before.release == s.from
-	next := before
-	hasPut, hasDelete := before.pendingChunks()
-	switch {
-	case isBeforeUpgrade && !s.isIntact(before):
-		s.leftOut++
-		return
-	case isBeforeUpgrade:
-		next.release, next.mayGetGap, next.hasOrphans = current, hasDelete, before.mayHaveOrphans()
-		primary := before.cells[primaryKey]
-		next.hasLateFirst = primary.value == "" && slices.ContainsFunc(primary.pending, isIndex)
-		if s.from == 10 {
-			next.mayGetGap, next.mayShrink = hasDelete || before.hasPutAfterGap(), before.hasShorterIndex()
-		}
-		s.explore(next, history)
-	case before.release == current:
-		next.mayGetGap, next.faultsLeft, next.isFull = hasPut || hasDelete, 0, false
-		for _, next.release = range s.to {
-			s.explore(next, history)
-		}
-	}
-
 	for c, more := new(chooser), true; more; more = c.next() {
 		after := before.clone()
-		p := s.run(&after, c, true)
+		p := s.run(&after, c)
 		s.runs++
 		history := append(history, p.store.log...)
 		problems := slices.DeleteFunc(slices.Clone(p.problems), after.excuses)
 		if len(problems) < len(p.problems) {
 			s.excused++
 		}
-		if !isBeforeUpgrade {
-			s.record(problems, history)
-		}
+		s.record(problems, history)
 		if len(problems) == 0 || slices.Equal(problems, []string{deletedIndex}) { // go on, to show what the deletion leads to
 			s.checkRecovery(p, history)
 			s.explore(after, history)
@@ -189,18 +115,10 @@ func (s *search) explore(before state, history []event) {
 }
 
 // isNew adds hash to seen, and reports whether it was not there yet.
-func (s *search) isNew(seen map[uint64]bool, hash uint64) bool {
-	wasSeen := seen[s.keyOf(hash)]
-	seen[s.keyOf(hash)] = true
+func isNew(seen map[uint64]bool, hash uint64) bool {
+	wasSeen := seen[hash]
+	seen[hash] = true
 	return !wasSeen
-}
-
-// keyOf returns the key for a hash in the maps of s.
-func (s *search) keyOf(hash uint64) uint64 {
-	if s.from == 9 {
-		return hash + 1 // run treats the histories of this release differently
-	}
-	return hash
 }
 
 // record counts the problems of the last run of history.
@@ -213,65 +131,36 @@ func (s *search) record(problems []string, history []event) {
 	}
 }
 
-// excuses reports whether the comments of the tests allow the given problem in s.
+// excuses reports whether the comment of TestStoreFaults allows the given problem in s.
 func (s state) excuses(problem string) bool {
 	switch problem {
 	case falseDamage:
-		return s.hasVanished || s.mayGetGap
+		return s.hasVanished
 	case falseAlarm: // a Get has returned a failed write that is now gone, so the node may really have lost entries
-		return s.hasVanished || s.mayGetGap || s.hasReverted
+		return s.hasVanished || s.hasReverted
 	case falseIntruder: // an index that returns, or a chunk that returns with its successor, looks exactly like a running process
 		return s.hasGoneBack
 	case leakedChunk:
 		return s.hasVanished
-	case returnedEntry:
-		return s.mayUseDoomed || s.mayShrink && s.hasVanished
-	case lostEntry:
-		return s.mayShrink && s.hasVanished
 	}
 	return false
 }
 
-// isIntact reports whether the release of st can read the store correctly, given no further faults.
-func (s *search) isIntact(st state) bool {
-	st.faultsLeft, st.writesLeft, st.isFull = 0, 0, false
-	for c, more := new(chooser), true; more; more = c.next() {
-		after := st.clone()
-		if len(s.run(&after, c, false).problems) > 0 {
-			return false
-		}
-	}
-	return true
-}
-
-// run starts a process, and lets it write until it stops or crashes. With prunes, it stops a process that is
+// run starts a process, and lets it write until it stops or crashes. It stops a process that is
 // identical to an earlier one, because many orders of reads and late writes have the same result.
-func (s *search) run(st *state, c *chooser, prunes bool) *process {
+func (s *search) run(st *state, c *chooser) *process {
 	p := newProcess(st, c)
-	p.isUnmixed = s.from == current && s.to == nil
-	if st.release == current {
-		p.store.begin("start")
-	} else {
-		p.store.begin(fmt.Sprint("start of release ", st.release))
-	}
-	if p.isUnmixed {
-		p.store.mayDamage()
-	}
-	if st.release == 9 {
-		p.store.settle()
-	}
-	isRunning := p.start(s.code[st.release])
-	if s.from == 9 && st.mayGetGap && slices.Contains(p.store.unreadable, primaryKey) {
-		st.mayUseDoomed = true
-	}
+	p.store.begin("start")
+	p.store.mayDamage()
+	isRunning := p.start()
 	// A start that sees a key change must allow for a running process, and leaves the cleanup to the first write.
 	isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0 && !p.store.hasShownChange
-	if isFlawless && p.isUnmixed {
+	if isFlawless {
 		p.check(!hasLeftovers(st.disk, true, false), leakedChunk)
 	}
 	for isRunning && !p.store.isCrashed && st.writesLeft > 0 {
 		isFirstVisit := c.at == len(c.path) // otherwise, c is on its way to a later choice
-		if prunes && isFirstVisit && len(p.problems) == 0 && !s.isNew(s.running, p.hash(s.seed)) {
+		if isFirstVisit && len(p.problems) == 0 && !isNew(s.running, p.hash(s.seed)) {
 			break
 		}
 		kind := []rune{0, appendSmall, appendLarge, rewriteAll, appendLast}[c.choose(5)]
@@ -282,7 +171,7 @@ func (s *search) run(st *state, c *chooser, prunes bool) *process {
 		p.write(kind)
 		isRunning = kind != appendLast
 	}
-	p.check(st.release != current || !p.store.hasDeletedIndex, deletedIndex)
+	p.check(!p.store.hasDeletedIndex, deletedIndex)
 	return p
 }
 
@@ -305,8 +194,7 @@ func hasLeftovers(d disk, below, above bool) bool {
 
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
-	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.hasReverted,
-		s.hasGoneBack, s.hasOrphans, s.hasLateFirst, s.writesLeft, s.release))
+	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.hasVanished, s.hasReverted, s.hasGoneBack, s.writesLeft))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue

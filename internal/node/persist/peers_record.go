@@ -15,8 +15,8 @@ const peersKey = "gossip.peers"
 type peersValue struct {
 	Version int          `json:"version"` // always peersVersion
 	Peers   []storedPeer `json:"peers"`
-	Alone   bool         `json:"alone,omitempty"` // the node was the only member; release 5 and earlier ignore this
-	Seeds   seedHashes   `json:"seeds,omitzero"`  // release 10 and earlier ignore this, and do not write it
+	Alone   bool         `json:"alone,omitempty"` // the node was the only member
+	Seeds   seedHashes   `json:"seeds,omitzero"`  // may be missing from a stored record
 }
 
 type storedPeer struct {

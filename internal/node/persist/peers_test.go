@@ -410,7 +410,7 @@ func TestLateReadIsIgnored(t *testing.T) {
 	})
 }
 
-// TestLargestRecordIsReadable checks that the hashes fit in the limit that earlier releases also apply.
+// TestLargestRecordIsReadable checks that the hashes fit in the limit that decodePeers applies.
 func TestLargestRecordIsReadable(t *testing.T) {
 	var peers, seeds []string
 	for i := range 1000 {

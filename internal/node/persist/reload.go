@@ -25,7 +25,7 @@ type findings struct {
 
 	// The remaining fields are set if the write has read the log again.
 	hasReloaded bool
-	isUntidy    bool           // whether parts of the log are damaged, or have the format of an earlier release
+	isUntidy    bool           // whether parts of the log are damaged, or are legacy chunks
 	newer       *unmerged      // the records that the core is missing
 	lacking     []*core.Record // the records that the Store is missing, unless the write has appended them
 }

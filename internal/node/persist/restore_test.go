@@ -152,7 +152,7 @@ func TestProblemsAtStart(t *testing.T) {
 			h.seed("k2=1")
 			h.values[fmt.Sprint("gossip.infos.", h.first)] = []byte("damaged")
 		}},
-		{name: "chunk of an earlier release", log: []string{loaded}, rewrites: 1, before: func(h *host) {
+		{name: "legacy chunk", log: []string{loaded}, rewrites: 1, before: func(h *host) {
 			h.seed()
 			body := h.record("k=1").Body()
 			header := fmt.Appendf(nil, "grapevine infos 1 %d\n", time.Now().UnixNano())
