@@ -1,16 +1,13 @@
-# The commits that count as releases, oldest first. docs/releases.md lists them too.
+# The latest release, with which this tree must be compatible. Each earlier release is covered only by the stores that it has
+# written; see internal/acceptance/frozentest. Source this file after lib.sh.
 
-commits=( # releases 1 to 12
-	e2615620de2d9b1014c03f5a5315baadb0692143
-	6246d8482e54f14c209d8a12eba6927a43e2eb98
-	0e2865986cd33336912da53af03142d452852680
-	de43424f4a5028c786fa7a35e23f850dbbc5d605
-	7a1934ffaaa202f314e022b8ec47946fa54bffbe
-	152669057116271ee8bd37749c35f63952433814
-	aebffc3cce22b0dd691eb35607cb881dad176207
-	ab347ef0946e4e15fbebc59d1156b0b52ca0bdb0
-	68522288a52782ccc0d8cf2e306963d251edf424
-	2e2fffae68afb0be3bed33e7305be9ca8fd4eb4b
-	3425b9ee63173e12a1c38bbc22d8dd2494b1b346
-	cfbe691c8c6ead1b2a810ca7395565365fe34cee
-)
+release=13
+release_commit=5d2ec4d3bfb836a454de51ffb979792528bb198f
+
+# extract_release puts the files of the release into the new directory $1.
+extract_release() {
+	git cat-file -e "$release_commit^{commit}" 2>"$out/errors" ||
+		fail "release $release ($release_commit) is missing from this clone: fetch the full history with git fetch --unshallow"
+	mkdir "$1"
+	git archive "$release_commit" | tar -x -C "$1"
+}

@@ -1,5 +1,4 @@
-// Limiter runs one node with a rate limit of 20 requests a day, for the compatibility tests. It uses only the API of
-// release 5, so that .ci/released/run can compile it against that release, later ones and the current tree.
+// Limiter runs one node with a rate limit of 20 requests a day, for the compatibility tests.
 //
 //	limiter <number> <address> <unused directory> <seed address>...
 //
@@ -7,14 +6,14 @@
 // It then prints "is malformed <Stats.Malformed>" and "is <tenant> <admitted requests>". It shuts down when standard input
 // is closed.
 //
-// If the tenant is "many", it instead makes one request that costs the whole limit for each of n tenants, which needs
-// release 6 or later. If it is "limited", it makes no request, and prints how many of those tenants would be refused.
+// If the tenant is "many", it instead makes one request that costs the whole limit for each of n tenants.
+// If it is "limited", it makes no request, and prints how many of those tenants would be refused.
 // If it is "flood", it makes one ordinary request for each of n others. If it is "overload", it makes requests at random times
 // for n seconds, at five times the rate of the limit.
 //
-// A build that has SetTenantLimit uses it to give the tenant "own" the same limit.
+// The tenant "own" gets the same limit through SetTenantLimit.
 //
-// The environment variable RATE_LIMIT replaces the limit, as in "500/5s". ALLOWANCE is passed to SetAllowance, which the build must have.
+// The environment variable RATE_LIMIT replaces the limit, as in "500/5s". ALLOWANCE is passed to SetAllowance.
 package main
 
 import (
@@ -45,11 +44,8 @@ func main() {
 	if text := os.Getenv("ALLOWANCE"); text != "" {
 		share, err := strconv.ParseFloat(text, 64)
 		check(err)
-		check(any(limiter).(interface{ SetAllowance(float64) error }).SetAllowance(share))
+		check(limiter.SetAllowance(share))
 	}
-	tenantLimits, hasTenantLimits := any(limiter).(interface {
-		SetTenantLimit(tenant string, limit int, period time.Duration) error
-	})
 	fmt.Println("at", node.Addr())
 	for {
 		var tenant string
@@ -57,19 +53,17 @@ func main() {
 		if _, err := fmt.Scanln(&tenant, &n); err != nil {
 			break
 		}
-		if hasTenantLimits && tenant == "own" {
-			check(tenantLimits.SetTenantLimit(tenant, limit, period))
+		if tenant == "own" {
+			check(limiter.SetTenantLimit(tenant, limit, period))
 		}
 		begin := time.Now()
 		for i := range n {
 			var ok bool
 			switch tenant {
 			case "many":
-				ok = any(limiter).(interface{ AllowN(string, int) bool }).AllowN(fmt.Sprint(tenant, i), limit)
+				ok = limiter.AllowN(fmt.Sprint(tenant, i), limit)
 			case "limited":
-				ok = any(limiter).(interface {
-					Delay(string, int) time.Duration
-				}).Delay(fmt.Sprint("many", i), limit) > 0
+				ok = limiter.Delay(fmt.Sprint("many", i), limit) > 0
 			case "flood":
 				ok = limiter.Allow(fmt.Sprint(tenant, i))
 			case "overload":

@@ -5,9 +5,9 @@ import (
 	"fmt"
 )
 
-// announce checks announced entries that an earlier release relays and reads. The two current nodes are dial-only,
-// so everything that passes between them goes through the earlier release, whose number is build.
-func (c *cluster) announce(released, current string, build int, step func(string, ...any)) error {
+// announce checks announced entries that the release relays and reads. The two current nodes are dial-only,
+// so everything that passes between them goes through the release.
+func (c *cluster) announce(released, current string, step func(string, ...any)) error {
 	const hub, a, b, user = 1, 2, 3, "app:user"
 	if err := c.start(hub, released); err != nil {
 		return err
@@ -39,19 +39,15 @@ func (c *cluster) announce(released, current string, build int, step func(string
 	if err := errors.Join(c.stop(a, true), c.until(func() bool { return c.nodes[b].has[user] == "" })); err != nil {
 		return err
 	}
-	if build >= firstWithAnnounce {
-		if err := c.expect(hub, user+"="); err != nil {
-			return err
-		}
-	} else if got := c.nodes[hub].has[user]; got != "first" {
-		return fmt.Errorf("the hub has %q, want the entry of the failed node until it expires", got)
+	if err := c.expect(hub, user+"="); err != nil {
+		return err
 	}
-	step("a current node hid the announcement of a crashed node")
+	step("both builds hid the announcement of a crashed node")
 	return errors.Join(c.stop(b, true), c.stop(hub, true))
 }
 
 // shareKey checks that two builds take turns at one announced key, and that the first hides the entry of the second
-// after a crash. Both builds must have Announce.
+// after a crash.
 func (c *cluster) shareKey(first, second string, step func(string, ...any)) error {
 	const a, b, shared, single = 1, 2, "app:shared", "app:single"
 	announce := func(id int, key, value string) func() error {

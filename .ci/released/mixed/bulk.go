@@ -8,16 +8,15 @@ import (
 )
 
 const (
-	largeValue  = 1 << 20 // bytes; the default of Limits.Value in every release
+	largeValue  = 1 << 20 // bytes; the default of Limits.Value
 	burstWrites = 400     // entries per writer, which together fill several frames
 	burstValue  = 1 << 10 // bytes
 )
 
-// bulk checks that an earlier release and the current build exchange large values and bursts of writes in both
-// directions. Current nodes split large frames into fragments and let writers take turns on a link. An earlier
-// release understands neither, so it must receive the same entries in the form that it knows.
+// bulk checks that the release and the current build exchange large values and bursts of writes in both
+// directions. Nodes split large frames into fragments, and let writers take turns on a link.
 //
-// Only one node runs the earlier release at any time, so everything that it sends or receives crosses a link to the
+// Only one node runs the release at any time, so everything that it sends or receives crosses a link to the
 // current build.
 func (c *cluster) bulk(released, current string, step func(string, ...any)) error {
 	writers := []string{released, current, current}
@@ -39,17 +38,17 @@ func (c *cluster) bulk(released, current string, step func(string, ...any)) erro
 
 	// A node that joins receives the backlog of all writers concurrently, however fast the machine is.
 	if err := c.replace(released, 1); err != nil {
-		return fmt.Errorf("the earlier release fetches from the current build: %w", err)
+		return fmt.Errorf("the release fetches from the current build: %w", err)
 	}
 	if err := c.replace(current, 2, 3); err != nil {
-		return fmt.Errorf("the current build fetches from the earlier release: %w", err)
+		return fmt.Errorf("the current build fetches from the release: %w", err)
 	}
 	step("a new node of each build fetched all %d entries from the other build", len(c.want))
 	return errors.Join(c.stop(4, false), c.stop(5, false))
 }
 
 // burst makes the nodes from 1 to writers write at the same time, and waits until all nodes agree. Each writes one
-// large value in the middle of many small ones. The values are random, so that they stay large when compressed.
+// large value in the middle of many small ones.
 func (c *cluster) burst(writers int) error {
 	random := rand.NewChaCha8([32]byte{})
 	for i := range burstWrites {

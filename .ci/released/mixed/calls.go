@@ -11,10 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// calls joins a node of an earlier release and a current one from this process, and queries the cluster. A release
-// without calls must be reported as such without being dialed. The other nodes, which register no handler, must
-// respond. build is the number of the earlier release.
-func (c *cluster) calls(released, current string, build int, step func(string, ...any)) (err error) {
+// query joins a node of each build from this process, and queries the cluster. Both nodes must respond that they have no handler.
+func (c *cluster) query(released, current string, step func(string, ...any)) (err error) {
 	if err := errors.Join(c.start(1, released), c.start(2, current), c.write(2, "first", 1), c.agree()); err != nil {
 		return err
 	}
@@ -41,13 +39,9 @@ func (c *cluster) calls(released, current string, build int, step func(string, .
 	}
 
 	err = calls.NewMethod("ping", gossip.Bytes(), gossip.Bytes(), nil).Query(c.ctx, e, nil, nil).Wait()
-	want, dials := calls.ErrUnsupported, uint64(1)
-	if build >= firstWithServices {
-		want, dials = calls.ErrNoHandler, 2
-	}
 	var q *calls.QueryError
-	if !errors.As(err, &q) || len(q.Missing) != 3 || e.Stats().Dials != dials ||
-		!errors.Is(q.Missing[0], want) || !errors.Is(q.Missing[1], calls.ErrNoHandler) {
+	if !errors.As(err, &q) || len(q.Missing) != 3 || e.Stats().Dials != 2 ||
+		!errors.Is(q.Missing[0], calls.ErrNoHandler) || !errors.Is(q.Missing[1], calls.ErrNoHandler) {
 		return fmt.Errorf("the query took %d dials and returned: %v", e.Stats().Dials, err)
 	}
 	step("%v", q.Missing[0])

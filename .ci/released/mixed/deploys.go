@@ -23,17 +23,14 @@ func (f falseLeaves) String() string {
 	return fmt.Sprintf("%d false leaves with one key per user, and %d with one per user and node", f.shared, f.perNode)
 }
 
-// compareDeploys checks that an upgrade from an earlier release, and its rollback, cause no more false leaves than a
+// compareDeploys checks that an upgrade from the release, and its rollback, cause no more false leaves than a
 // rolling restart of that release does. The same goes for a rolling restart of the current build.
 //
 // Whether a watcher sees a brief absence depends on the order in which a deletion and the restoration reach it. The
 // comparison must not, so each restart counts, for each user, only the watcher that has reported the most leaves. Every
 // node is a watcher, and the node that restores a key always sees the absence first.
-func (c *cluster) compareDeploys(released, current string, build int, step func(string, ...any)) error {
+func (c *cluster) compareDeploys(released, current string, step func(string, ...any)) error {
 	ch := &chat{cluster: c, connections: map[string][]int{}, leaves: map[leave]int{}}
-	if build >= firstWithHandover && build < firstWithGrace {
-		ch.excused = released
-	}
 	c.beforeGone = ch.noteGone
 	for id := 1; id <= chatNodes; id++ {
 		if err := ch.join(id, released); err != nil {
@@ -67,11 +64,6 @@ type chat struct {
 	connections map[string][]int // the nodes to which each user is connected, latest last
 	users       int              // the number of users so far
 	leaves      map[leave]int    // the false leaves since the last call of takeLeaves
-
-	// excused is the program whose false leaves with a shared key do not count, or "". It is a release that loses such a key by
-	// chance, whenever a departure overtakes the write that has taken the key over. Those leaves do not raise the limit for the
-	// current build either. A release without handovers needs no excuse, because it always loses the key.
-	excused string
 }
 
 // A leave identifies the reports of one watcher about one user.
@@ -208,9 +200,6 @@ func (ch *chat) noteClosed(id int, user string) {
 func (ch *chat) noteGone(watcher *node, key string) {
 	user, _, isPerNode := strings.Cut(strings.TrimPrefix(key, "online:"), ":")
 	if watcher.stopping || watcher.has[key] == "" || len(ch.connections[user]) == 0 {
-		return
-	}
-	if !isPerNode && watcher.cmd.Args[0] == ch.excused {
 		return
 	}
 	for id := 1; isPerNode && id <= chatNodes; id++ {

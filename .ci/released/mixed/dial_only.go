@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// dialOnly checks a dial-only node in a cluster of an earlier release, which may not know the role. The earlier
-// release must serve as its hub, must not suspect it while it runs, and must suspect it when it crashes.
+// dialOnly checks a dial-only node in a cluster of the release. Those nodes
+// must serve as its hub, must not suspect it while it runs, and must suspect it when it crashes.
 func (c *cluster) dialOnly(released, current string, step func(string, ...any)) error {
 	const spoke, size = 4, 4
 	for id := 1; id <= size; id++ {

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// forwardEvents checks that an earlier release forwards events. The sender and the subscriber run in this process, and
+// forwardEvents checks that the release forwards events. The sender and the subscriber run in this process, and
 // are dial-only, so they cannot link to each other and the released node is the only path between them.
 func (c *cluster) forwardEvents(released string, step func(string, ...any)) error {
 	const (

@@ -11,9 +11,9 @@ import (
 // shareLimit upgrades two nodes of .ci/released/limiter one by one. A tenant that sends a few requests to each node in
 // turn must get its limit of 20 once. Reports round the used tokens down, which may give it one more for each upgrade.
 //
-// The tenant "own" has its own limit on the current build. It is idle while the nodes are upgraded and downgraded again,
+// The tenant "own" has a limit of its own. It is idle while the nodes are upgraded and downgraded again,
 // and later reports have replaced those about it, so only the copies of the buckets can carry its use.
-func (c *cluster) shareLimit(released, current string, copiesBuckets bool, step func(string, ...any)) error {
+func (c *cluster) shareLimit(released, current string, step func(string, ...any)) error {
 	total := make(map[string]int)
 	send := func(id int, tenant string, requests int) func() error {
 		return func() error {
@@ -36,7 +36,7 @@ func (c *cluster) shareLimit(released, current string, copiesBuckets bool, step 
 	if n := total["acme"]; n < 20 || n > 22 {
 		return fmt.Errorf("the nodes admitted %d of 24 requests, want 20 to 22", n)
 	}
-	if n := total["own"]; copiesBuckets && n != 20 {
+	if n := total["own"]; n != 20 {
 		return fmt.Errorf("the nodes admitted %d of 22 requests of a tenant that was idle during the deploys, want 20", n)
 	}
 	step("the builds admitted %d of 24 and %d of 22 requests under limits of 20", total["acme"], total["own"])
@@ -44,10 +44,9 @@ func (c *cluster) shareLimit(released, current string, copiesBuckets bool, step 
 }
 
 // shareManyTenants upgrades and downgrades a cluster in which many tenants have used up their limits. Reports and copies of
-// the buckets are then larger than any that the released build writes, and the flood exceeds the number of its buckets.
+// the buckets are then large.
 func (c *cluster) shareManyTenants(released, current string, step func(string, ...any)) error {
 	const tenants, flood = 20_000, 150_000
-	const evicted = tenants / 100 // the most that the released build may evict
 	send := func(id int, tenant string, requests, least, most int) func() error {
 		return func() error {
 			admitted, err := c.request(id, tenant, requests)
@@ -58,8 +57,7 @@ func (c *cluster) shareManyTenants(released, current string, step func(string, .
 		}
 	}
 	pause := func(id int) func() error { return send(id, "pause", 10, 0, 10) } // takes four seconds
-	// await waits until the node limits the given number of tenants. No deployment does that, so the upgrade must not need it. The
-	// downgrade does, because release 8 and earlier abandon a copy after a second, which a busy machine exceeds.
+	// await waits until the node limits the given number of tenants.
 	await := func(id, want int) func() error {
 		return func() error {
 			var err error
@@ -79,7 +77,7 @@ func (c *cluster) shareManyTenants(released, current string, step func(string, .
 		await(1, tenants), send(1, "many", tenants, 0, 0), stop(2),
 		start(3, current), pause(3), stop(1), send(3, "many", tenants, 0, 0),
 		send(3, "flood", flood, flood, flood), pause(3),
-		start(4, released), await(4, tenants-evicted), stop(3), send(4, "many", tenants, 0, evicted), stop(4),
+		start(4, released), await(4, tenants), stop(3), send(4, "many", tenants, 0, 0), stop(4),
 	)
 	if err != nil {
 		return err

@@ -1,28 +1,10 @@
-// Mixed tests a cluster whose nodes run different releases. Each node is a process, and the nodes connect over gRPC
-// on the loopback interface:
+// Mixed tests clusters in which some nodes run the latest release, and others the current code. Each node is a process, and
+// the nodes connect over the loopback interface:
 //
-//	mixed [flags] <directory of an earlier release>... <directory of the current build>
+//	mixed [flags] <directory of the released build> <directory of the current build>
 //
-// The directories are those of consecutive releases, from the one that -first names. Each contains a build of
-// .ci/released/node and, since release 4, of .ci/released/service and .ci/released/rooms. Since release 5, it has one of
-// .ci/released/limiter too, and since release 7 one of .ci/released/presence.
-//
-// First, every node must receive all writes and deletions of the others. Then the nodes are upgraded one by one to
-// the current build, keeping their IDs and stores. Finally all nodes stop, and the cluster must recover every entry
-// from the store of the last node that ran an earlier release. This runs with and without zone labels.
-//
-// For each earlier release, mixed also checks that the current build can read the whole store of that release,
-// that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
-// values and bursts of writes, that the release can be the hub of a dial-only node, that a new node becomes ready
-// in its cluster and finds it among silent seeds, that live members survive the deletion of their descriptors, that revisions,
-// repairs and announcements work through it, and that a call to it fails with the right error.
-// Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
-// across an upgrade and a rollback, on topics with aliases, on hundreds of topics, and while the current build shuts down.
-// Since release 5, it checks that both builds share a rate limit.
-// Since release 7, it checks that both builds restore and hide each other's announcements, and that an upgrade and
-// its rollback make no more users appear offline than a rolling restart does.
-// Since release 8, it checks that a released node accepts the winner of a conflict, which it has lost, in a full exchange.
-// Since release 9, it checks that both builds hold the mean rate of an overloaded limiter, and that neither starves the other.
+// Each directory contains builds of the programs node, service, rooms, limiter and presence in .ci/released. The function run
+// lists the scenarios, and the comment of each says what it checks.
 //
 // Most scenarios take a few seconds, and each times out after two minutes. The exit status is 0 if all checks pass.
 package main
@@ -43,50 +25,31 @@ import (
 )
 
 const (
-	// infos is the number of entries that each node writes per round. It is large enough to trigger compression:
-	// release 1 (see docs/releases.md) compresses frames that have 32 or more entries.
+	// infos is the number of entries that each node writes per round.
 	infos = 80
 
-	// scenariosPerCPU limits the scenarios that run concurrently. Each release adds a dozen, and on a busy machine their
-	// processes would starve each other until dials and shutdowns time out.
+	// scenariosPerCPU limits the scenarios that run concurrently. On a busy machine, their processes
+	// would starve each other until dials and shutdowns time out.
 	scenariosPerCPU = 6
-
-	// minRolled is the smallest cluster for a rolling upgrade: one node that is killed, one that stops cleanly, one that
-	// keeps its release, and a current one. If there are fewer builds, several nodes run the oldest.
-	minRolled = 4
-
-	firstWithServices = 4  // the first release that has calls, events and counters
-	firstWithHorizon  = 4  // the first release in which a value can override a tombstone with a later timestamp
-	firstWithRoutes   = 5  // the first release in which dial-only nodes can be called
-	firstWithLimiter  = 5  // the first release that has rate limiters
-	firstWithGuard    = 5  // the first release that does not delete the descriptor of a live member
-	firstWithAnnounce = 7  // the first release that makes announcements, and hides those of a failed node
-	firstWithWinners  = 8  // the first release that is tested as a peer that has lost the winner of a conflict
-	firstWithHandover = 8  // the first release that hands over its shared keys before it leaves
-	firstWithNames    = 9  // the first release in which a topic and its alias are separate
-	firstWithOverload = 9  // the first release whose rate limiter is tested under sustained overload
-	firstWithGrace    = 11 // the first release that keeps a departed node's shared keys until their handover arrives
 )
 
 // options holds the flags.
 type options struct {
-	first int
 	short bool
 	run   regexp.Regexp
 }
 
 func main() {
 	var opts options
-	flag.IntVar(&opts.first, "first", 1, "`number` of the release in the first directory")
 	flag.BoolVar(&opts.short, "short", false, "omit the scenarios that a pause of a few seconds can make fail")
 	flag.TextVar(&opts.run, "run", regexp.MustCompile(""), "run only the scenarios whose names match this `regexp`")
 	flag.Parse()
-	if flag.NArg() < 2 {
-		fmt.Fprintln(os.Stderr, "usage: mixed [flags] released... current")
+	if flag.NArg() != 2 {
+		fmt.Fprintln(os.Stderr, "usage: mixed [flags] released current")
 		flag.PrintDefaults()
 		os.Exit(2)
 	}
-	if err := run(flag.Args(), &opts); err != nil {
+	if err := run(flag.Arg(0), flag.Arg(1), &opts); err != nil {
 		fmt.Fprintln(os.Stderr, "mixed:", err)
 		os.Exit(1)
 	}
@@ -95,131 +58,72 @@ func main() {
 // A scenario is a test that runs on its own cluster and reports its progress by calling step.
 type scenario func(c *cluster, step func(string, ...any)) error
 
+// A comparison is a scenario that takes the paths of two builds of one program.
+type comparison func(c *cluster, released, current string, step func(string, ...any)) error
+
 // run runs the scenarios that opts selects.
-func run(dirs []string, opts *options) error {
-	var builds []string
-	for _, dir := range dirs {
-		builds = append(builds, filepath.Join(dir, "node"))
+func run(releasedDir, currentDir string, opts *options) error {
+	with := func(program string, f comparison) scenario {
+		return func(c *cluster, step func(string, ...any)) error {
+			return f(c, filepath.Join(releasedDir, program), filepath.Join(currentDir, program), step)
+		}
 	}
-	current := builds[len(builds)-1]
-	deploys := map[string]scenario{} // these run last, because a handover fails if a node gets no CPU for two seconds
+	swapped := func(f comparison) comparison {
+		return func(c *cluster, released, current string, step func(string, ...any)) error {
+			return f(c, current, released, step)
+		}
+	}
+	releasedNode := filepath.Join(releasedDir, "node")
 	scenarios := map[string]scenario{
-		"rolling upgrade": func(c *cluster, step func(string, ...any)) error { return c.roll(builds, step) },
-		"rolling upgrade with zones": func(c *cluster, step func(string, ...any)) error {
+		"rolling upgrade": with("node", (*cluster).roll),
+		"rolling upgrade with zones": with("node", func(c *cluster, released, current string, step func(string, ...any)) error {
 			c.env = append(c.env, "ZONES=1")
-			return c.roll(builds, step)
-		},
+			return c.roll(released, current, step)
+		}),
+		"store":                              with("node", (*cluster).reopen),
+		"idle":                               with("node", (*cluster).idle),
+		"bulk":                               with("node", (*cluster).bulk),
+		"query":                              with("node", (*cluster).query),
+		"dial-only":                          with("node", (*cluster).dialOnly),
+		"reserved keys":                      with("node", (*cluster).deleteMembers),
+		"revisions":                          with("node", (*cluster).awaitRevisions),
+		"repair":                             with("node", (*cluster).repair),
+		"relayed announcements":              with("node", (*cluster).announce),
+		"announcements of the current build": with("node", (*cluster).shareKey),
+		"announcements of the release":       with("node", swapped((*cluster).shareKey)),
+		"calls, events and counters":         with("service", (*cluster).exchange),
+		"stored events":                      with("service", (*cluster).resume),
+		"topic names":                        with("service", (*cluster).exchangeOnAllNames),
+		"topics with the same keys":          with("service", (*cluster).separateNames),
+		"routes":                             with("service", (*cluster).route),
+		"shutdown of the current build":      with("service", (*cluster).shutDown),
+		"shutdown of the release":            with("service", swapped((*cluster).shutDown)),
+
+		"relayed events": func(c *cluster, step func(string, ...any)) error { return c.forwardEvents(releasedNode, step) },
+		"readiness":      func(c *cluster, step func(string, ...any)) error { return c.joinReady(releasedNode, step) },
+		"silent seeds":   func(c *cluster, step func(string, ...any)) error { return c.searchSeeds(releasedNode, step) },
 	}
+	deploys := map[string]scenario{} // these run last, because a handover fails if a node gets no CPU for two seconds
 	if !opts.short {
-		scenarios["replaced tombstones, holder dials"] = func(c *cluster, step func(string, ...any)) error {
-			return c.replaceTombstones(current, current, true, step)
+		deploys["presence during deploys"] = with("presence", (*cluster).compareDeploys)
+		deploys["rooms"] = with("rooms", (*cluster).upgradeRooms)
+		scenarios["rate limit"] = with("limiter", (*cluster).shareLimit)
+		scenarios["rate limit of many tenants"] = with("limiter", (*cluster).shareManyTenants)
+		for dialer, holderDials := range map[string]bool{"peer": false, "holder": true} {
+			scenarios["replaced overrides, "+dialer+" dials"] = with("node", func(c *cluster, released, current string, step func(string, ...any)) error {
+				return c.replaceOverrides(released, current, holderDials, step)
+			})
+			scenarios["replaced tombstones, "+dialer+" dials"] = with("node", func(c *cluster, released, current string, step func(string, ...any)) error {
+				return c.replaceTombstones(released, current, holderDials, step)
+			})
 		}
-	}
-	for i, released := range builds[:len(builds)-1] {
-		build := opts.first + i
-		scenarios[fmt.Sprint("store of build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.reopen(released, current, build, step)
-		}
-		scenarios[fmt.Sprint("idle with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.idle(released, current, step)
-		}
-		scenarios[fmt.Sprint("bulk with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.bulk(released, current, step)
-		}
-		scenarios[fmt.Sprint("calls with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.calls(released, current, build, step)
-		}
-		scenarios[fmt.Sprint("dial-only with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.dialOnly(released, current, step)
-		}
-		scenarios[fmt.Sprint("events through build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.forwardEvents(released, step)
-		}
-		scenarios[fmt.Sprint("readiness with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.joinReady(released, step)
-		}
-		scenarios[fmt.Sprint("silent seeds with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.searchSeeds(released, step)
-		}
-		scenarios[fmt.Sprint("reserved keys with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.deleteMembers(released, current, build, step)
-		}
-		scenarios[fmt.Sprint("revisions with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.awaitRevisions(released, current, step)
-		}
-		scenarios[fmt.Sprint("repair with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.repair(released, current, build >= firstWithHorizon, step)
-		}
-		scenarios[fmt.Sprint("announcements with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.announce(released, current, build, step)
-		}
-		if build >= firstWithAnnounce {
-			scenarios[fmt.Sprint("announcements of build ", build)] = func(c *cluster, step func(string, ...any)) error {
-				return c.shareKey(current, released, step)
+		for _, rate := range []int{2, 20} { // at the low rate, the nodes compete for each single token
+			for _, allowance := range []string{"", "1"} {
+				name := fmt.Sprintf("overload, %d a second, allowance %s", rate, cmp.Or(allowance, "unset"))
+				scenarios[name] = with("limiter", func(c *cluster, released, current string, step func(string, ...any)) error {
+					return c.shareOverload(released, current, rate, allowance, step)
+				})
 			}
-			scenarios[fmt.Sprint("announcements read by build ", build)] = func(c *cluster, step func(string, ...any)) error {
-				return c.shareKey(released, current, step)
-			}
-		}
-		if build >= firstWithAnnounce && !opts.short {
-			deploys[fmt.Sprint("deploys from build ", build)] = func(c *cluster, step func(string, ...any)) error {
-				return c.compareDeploys(filepath.Join(dirs[i], "presence"), filepath.Join(dirs[len(dirs)-1], "presence"), build, step)
-			}
-		}
-		if build >= firstWithWinners && !opts.short {
-			for dialer, holderDials := range map[string]bool{"peer": false, "holder": true} {
-				suffix := fmt.Sprintf("with build %d, %s dials", build, dialer)
-				scenarios["replaced overrides "+suffix] = func(c *cluster, step func(string, ...any)) error {
-					return c.replaceOverrides(released, current, holderDials, step)
-				}
-				if holderDials {
-					continue // the peer would have to request the winners, which only the current build does; see above
-				}
-				scenarios["replaced tombstones "+suffix] = func(c *cluster, step func(string, ...any)) error {
-					return c.replaceTombstones(released, current, holderDials, step)
-				}
-			}
-		}
-		if build >= firstWithLimiter && !opts.short {
-			scenarios[fmt.Sprint("rate limit with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-				return c.shareLimit(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), build > firstWithLimiter, step)
-			}
-		}
-		if build > firstWithLimiter && !opts.short {
-			scenarios[fmt.Sprint("rate limit of many tenants with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-				return c.shareManyTenants(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), step)
-			}
-		}
-		if build >= firstWithOverload && !opts.short {
-			for _, rate := range []int{2, 20} { // at the low rate, the nodes compete for each single token
-				for _, allowance := range []string{"", "1"} {
-					name := fmt.Sprintf("overload with build %d, %d a second, allowance %s", build, rate, cmp.Or(allowance, "unset"))
-					scenarios[name] = func(c *cluster, step func(string, ...any)) error {
-						return c.shareOverload(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), rate, allowance, step)
-					}
-				}
-			}
-		}
-		if build < firstWithServices {
-			continue
-		}
-		if build > firstWithServices && !opts.short { // one run of release 4 can never publish on more than 256 topics
-			deploys[fmt.Sprint("rooms with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-				return c.upgradeRooms(filepath.Join(dirs[i], "rooms"), filepath.Join(dirs[len(dirs)-1], "rooms"), step)
-			}
-		}
-		released, current := filepath.Join(dirs[i], "service"), filepath.Join(dirs[len(dirs)-1], "service")
-		scenarios[fmt.Sprint("services with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.exchange(released, current, step)
-		}
-		scenarios[fmt.Sprint("stored events of build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.resume(released, current, build, step)
-		}
-		scenarios[fmt.Sprint("routes with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.route(released, current, build, step)
-		}
-		scenarios[fmt.Sprint("shutdown with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.shutDown(released, current, step)
 		}
 	}
 	for _, group := range []map[string]scenario{scenarios, deploys} {
@@ -271,16 +175,14 @@ func (s scenario) run(name string) error {
 	return nil
 }
 
-// roll starts a cluster with one node of each build, and upgrades its nodes one by one. The last node of an earlier
-// release keeps its build until the whole cluster restarts.
-func (c *cluster) roll(builds []string, step func(string, ...any)) error {
-	for len(builds) < minRolled {
-		builds = slices.Concat(builds[:1], builds)
-	}
+// roll starts a cluster of both builds, and upgrades its nodes one by one. The first is killed, and the second stops cleanly. The
+// third keeps its build until the whole cluster restarts, and the cluster must then recover every entry from its store.
+func (c *cluster) roll(released, current string, step func(string, ...any)) error {
+	const kept = 3
+	builds := []string{released, released, released, current}
 	if err := c.mix(builds, step); err != nil {
 		return err
 	}
-	current, kept := builds[len(builds)-1], len(builds)-1
 	for id := 1; id < kept; id++ {
 		if err := c.upgrade(id, current); err != nil {
 			return fmt.Errorf("upgrade node %d: %w", id, err)
@@ -290,7 +192,7 @@ func (c *cluster) roll(builds []string, step func(string, ...any)) error {
 	if err := c.restore(kept, current); err != nil {
 		return fmt.Errorf("full cluster restart: %w", err)
 	}
-	step("after a full restart, the store that node %d wrote with an earlier release had all %d entries", kept, len(c.want))
+	step("after a full restart, the store that node %d wrote with the release had all %d entries", kept, len(c.want))
 	return c.stopAll()
 }
 
@@ -309,9 +211,9 @@ func (c *cluster) mix(builds []string, step func(string, ...any)) error {
 	if err := c.agree(); err != nil {
 		return fmt.Errorf("first writes: %w", err)
 	}
-	step("the nodes of %d builds have all %d entries", nodes, len(c.want))
+	step("%d nodes have all %d entries", nodes, len(c.want))
 
-	// Each node updates and deletes entries written by the next node, which runs a different build.
+	// Each node updates and deletes entries written by the next node.
 	for id := 1; id <= nodes; id++ {
 		for i := range infos / 4 {
 			if err := c.put(id, key(id%nodes+1, "first", i), "changed"); err != nil {
@@ -325,7 +227,7 @@ func (c *cluster) mix(builds []string, step func(string, ...any)) error {
 	if err := c.agree(); err != nil {
 		return fmt.Errorf("changes and deletions: %w", err)
 	}
-	step("each node updated and deleted entries written by another build")
+	step("each node updated and deleted entries written by another")
 	return nil
 }
 

@@ -9,9 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// joinReady starts a node with Config.WaitReady in this process, and joins it to a cluster of an earlier release, as
+// joinReady starts a node with Config.WaitReady in this process, and joins it to a cluster of the release, as
 // the first step of an upgrade does. Start must return, and only once the node has all entries. The node then shuts
-// down, and the earlier release must confirm and keep its last write.
+// down, and the release must confirm and keep its last write.
 func (c *cluster) joinReady(released string, step func(string, ...any)) error {
 	for id := 1; id <= 2; id++ {
 		if err := errors.Join(c.start(id, released), c.write(id, "first", infos)); err != nil {

@@ -5,10 +5,9 @@ import (
 	"fmt"
 )
 
-// repair checks that a current node can repair a key although an earlier release takes no part in roll calls. The two current
-// nodes are dial-only, so the roll call of one cannot reach the other.
-// If the release cannot apply a repair, the call must fail instead, and change nothing.
-func (c *cluster) repair(released, current string, isApplied bool, step func(string, ...any)) error {
+// repair checks that a current node can repair a key through the release. The two current nodes are dial-only, so the released
+// hub must relay their roll call.
+func (c *cluster) repair(released, current string, step func(string, ...any)) error {
 	const hub, writer, repairer, key = 1, 2, 3, "app:spoiled"
 	if err := c.start(hub, released); err != nil {
 		return err
@@ -20,16 +19,13 @@ func (c *cluster) repair(released, current string, isApplied bool, step func(str
 	if err := errors.Join(c.putBy(writer, "spoil", key, "wrong"), c.agree()); err != nil {
 		return err
 	}
-	if answer, err := c.ask(repairer, "repair", key, "right"); err != nil || (answer == "ok") != isApplied {
+	if answer, err := c.ask(repairer, "repair", key, "right"); err != nil || answer != "ok" {
 		return errors.Join(fmt.Errorf("the repair answered %q", answer), err)
 	}
-	outcome := "the repair was refused, and changed nothing"
-	if isApplied {
-		c.want[key], outcome = "right", "all nodes have the repaired value"
-	}
+	c.want[key] = "right"
 	if err := c.agree(); err != nil {
 		return err
 	}
-	step("%s", outcome)
+	step("all nodes have the repaired value")
 	return errors.Join(c.stop(writer, false), c.stop(repairer, false), c.stop(hub, false))
 }

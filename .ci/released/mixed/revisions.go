@@ -8,8 +8,8 @@ import (
 // absent is a node's answer about a key that it does not have.
 const absent = "absent"
 
-// awaitRevisions checks WaitRevision for writes that an earlier release has made or relayed. The two current nodes are
-// dial-only, so everything that passes between them goes through the earlier release.
+// awaitRevisions checks WaitRevision for writes that the release has made or relayed. The two current nodes are
+// dial-only, so everything that passes between them goes through the release.
 func (c *cluster) awaitRevisions(released, current string, step func(string, ...any)) error {
 	const hub, writer, reader, rounds = 1, 2, 3, 10
 	if err := c.start(hub, released); err != nil {
@@ -36,7 +36,7 @@ func (c *cluster) awaitRevisions(released, current string, step func(string, ...
 		key := key(writer, "revision", i%2)
 		for _, by := range []int{writer, hub} {
 			value := fmt.Sprint(by, "-", i)
-			// The hub cannot make a revision, so the writer makes it once the hub's write has arrived.
+			// The writer makes the revision of the hub's write once that has arrived.
 			seen := func(want string) error {
 				return c.until(func() bool { return by == writer || c.nodes[writer].has[key] == want })
 			}

@@ -34,7 +34,7 @@ func (t *darkTransport) Dial(ctx context.Context, to transport.Addr) (transport.
 	return t.Transport.Dial(ctx, to)
 }
 
-// searchSeeds starts nodes in this process whose only live seed runs an earlier release, until one has found that seed with a
+// searchSeeds starts nodes in this process whose only live seed runs the release, until one has found that seed with a
 // probe, which takes a second dial to join. Each node must get the cluster's entries.
 func (c *cluster) searchSeeds(released string, step func(string, ...any)) error {
 	if err := errors.Join(c.start(1, released), c.write(1, "first", 1), c.agree()); err != nil {

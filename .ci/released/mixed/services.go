@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The scenarios in this file run builds of .ci/released/service, which exist since release 4. Its package comment
+// The scenarios in this file run builds of .ci/released/service. Its package comment
 // describes the commands and the keys. Node 1 is named "s1", and so on.
 
 // tell sends commands to node id.
@@ -37,8 +37,8 @@ func inOrder(steps ...func() error) error {
 	return nil
 }
 
-// exchange checks that an earlier release and the current build call each other, receive each other's events and
-// add to one counter. It then upgrades the earlier release, which must neither repeat an event nor lose a count.
+// exchange checks that the release and the current build call each other, receive each other's events and
+// add to one counter. It then upgrades the release, which must neither repeat an event nor lose a count.
 func (c *cluster) exchange(released, current string, step func(string, ...any)) error {
 	both := func(f func(id int) error) func() error {
 		return func() error { return inOrder(func() error { return f(1) }, func() error { return f(2) }) }
@@ -67,9 +67,9 @@ func (c *cluster) exchange(released, current string, step func(string, ...any)) 
 	return err
 }
 
-// resume checks that the current build reads the counter share, the events and the events.Position that an earlier
-// release has stored. The node runs alone, so no peer can supply what the store loses. It continues with exchangeOnAllNames.
-func (c *cluster) resume(released, current string, build int, step func(string, ...any)) error {
+// resume checks that the current build reads the counter share, the events and the events.Position that the
+// release has stored. The node runs alone, so no peer can supply what the store loses.
+func (c *cluster) resume(released, current string, step func(string, ...any)) error {
 	err := inOrder(
 		func() error { return c.start(1, released) },
 		func() error { return c.tell(1, "add 5", "publish a", "publish b") },
@@ -86,15 +86,15 @@ func (c *cluster) resume(released, current string, build int, step func(string, 
 		return err
 	}
 	step("the current build has the stored count, and resumed the stored events from the stored position")
-	return c.exchangeOnAllNames(released, current, build, step)
+	return nil
 }
 
-// shutDown stops the current build with Shutdown while an earlier release keeps calling it. Even if the earlier release
-// knows nothing of draining, it must have no call in doubt, see the member leave, and receive its last writes.
-func (c *cluster) shutDown(released, current string, step func(string, ...any)) error {
+// shutDown stops one build with Shutdown while the other keeps calling it. The caller must have no call in doubt, see the member
+// leave, and receive its last writes.
+func (c *cluster) shutDown(caller, leaver string, step func(string, ...any)) error {
 	err := inOrder(
-		func() error { return c.start(1, released) },
-		func() error { return c.start(2, current) },
+		func() error { return c.start(1, caller) },
+		func() error { return c.start(2, leaver) },
 		func() error { return c.expect(1, "member:s2=joined") },
 		func() error { return c.tell(1, "call s2") },
 		func() error { return c.expect(1, "calls=running") },
@@ -104,31 +104,26 @@ func (c *cluster) shutDown(released, current string, step func(string, ...any)) 
 		func() error { return c.stop(1, false) },
 	)
 	if err == nil {
-		step("the current build left with no call in doubt, and its last writes arrived")
+		step("the node left with no call in doubt, and its last writes arrived")
 	}
 	return err
 }
 
-// route checks calls to and from dial-only nodes. They can be called only if the caller, they and one of their hubs run
-// release 5 or later. Every other call to them must fail with ErrDialOnly. build is the number of the earlier release.
-func (c *cluster) route(released, current string, build int, step func(string, ...any)) error {
-	withReleased := "ok" // the result of a call to a dial-only node that involves the earlier release
-	if build < firstWithRoutes {
-		withReleased = "dial-only"
-	}
+// route checks calls to and from dial-only nodes of both builds.
+func (c *cluster) route(released, current string, step func(string, ...any)) error {
 	start := func(id int, program string, env ...string) func() error {
 		return func() error { c.env = env; return c.start(id, program) }
 	}
-	ask := func(from, to int, want string) func() error {
+	ask := func(from, to int) func() error {
 		return func() error {
-			return errors.Join(c.tell(from, fmt.Sprint("ask s", to)), c.expect(from, fmt.Sprintf("asked:s%d=%s", to, want)))
+			return errors.Join(c.tell(from, fmt.Sprint("ask s", to)), c.expect(from, fmt.Sprintf("asked:s%d=ok", to)))
 		}
 	}
 	err := inOrder(
 		start(1, released), start(2, current, "DIAL_ONLY=1"), start(3, current, "DIAL_ONLY=1"),
-		ask(2, 1, "ok"), ask(1, 2, withReleased), ask(2, 3, withReleased),
+		ask(2, 1), ask(1, 2), ask(2, 3),
 		start(4, current), start(5, released, "DIAL_ONLY=1"),
-		ask(4, 2, "ok"), ask(3, 2, "ok"), ask(5, 4, "ok"), ask(4, 5, withReleased),
+		ask(4, 2), ask(3, 2), ask(5, 4), ask(4, 5),
 		c.stopAll,
 	)
 	if err == nil {

@@ -7,7 +7,7 @@ import (
 
 const (
 	tombstoneTTL = 2 * time.Second
-	aged         = tombstoneTTL + 2*time.Second // age at which an earlier release has garbage-collected a tombstone
+	aged         = tombstoneTTL + 2*time.Second // age at which a tombstone no longer blocks a versioned write
 	tombstones   = 200
 )
 
@@ -30,18 +30,14 @@ func (c *cluster) fill(id, deleter int, round string) error {
 	return c.agree()
 }
 
-// reopen checks that the current build can read a store written by an earlier release. It starts the current build
-// twice: the first start converts the store, and the second reads the result. The node runs alone, so no peer can
+// reopen checks that the current build can read a store written by the release. It starts the current build
+// twice: the first start may convert the store, and the second reads the result. The node runs alone, so no peer can
 // supply entries that the store loses.
 //
 // The store holds values with and without a TTL, one new tombstone (deletion marker), and many tombstones older
-// than tombstoneTTL. Some releases garbage-collect those old tombstones. For such a release, reopen also tells the
-// node to write one of the deleted keys again, with a timestamp from before its deletion. If the conversion wrongly
-// brought the key's tombstone back, the tombstone would win over that value, and the test would fail.
-func (c *cluster) reopen(released, current string, build int, step func(string, ...any)) error {
-	// build is the number of the earlier release, as listed in docs/releases.md. Release 1 does not persist entries,
-	// and release 2 never garbage-collects the tombstone of a value without a TTL.
-	keeps, collects := build > 1, build > 2
+// than tombstoneTTL. One of those keys has been written again, with a timestamp from before its deletion. That value must
+// not lose to the tombstone, which is still in the store.
+func (c *cluster) reopen(released, current string, step func(string, ...any)) error {
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
 	if err := c.start(1, released); err != nil {
 		return err
@@ -50,10 +46,8 @@ func (c *cluster) reopen(released, current string, build int, step func(string, 
 		return err
 	}
 	time.Sleep(aged)
-	if collects {
-		if err := c.putBy(1, "import", key(1, "old", 0), "imported"); err != nil {
-			return err
-		}
+	if err := c.putBy(1, "import", key(1, "old", 0), "imported"); err != nil {
+		return err
 	}
 	if err := c.write(1, "expiring", infos); err != nil {
 		return err
@@ -63,9 +57,6 @@ func (c *cluster) reopen(released, current string, build int, step func(string, 
 	}
 	if err := c.agree(); err != nil {
 		return fmt.Errorf("writes of the released node: %w", err)
-	}
-	if !keeps {
-		clear(c.want)
 	}
 	for start := range 2 {
 		if err := c.stop(1, false); err != nil {
@@ -85,9 +76,8 @@ func (c *cluster) reopen(released, current string, build int, step func(string, 
 	return c.stopAll()
 }
 
-// idle checks that a cluster of one node of an earlier release and two current nodes stops exchanging data once its
-// tombstones are older than TombstoneTTL. From then on, only the current nodes retain the tombstones, and they must
-// not keep sending them to the older node.
+// idle checks that a cluster of one node of the release and two current nodes stops exchanging data once its
+// tombstones are older than TombstoneTTL.
 func (c *cluster) idle(released, current string, step func(string, ...any)) error {
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
 	for i, program := range []string{released, current, current} {

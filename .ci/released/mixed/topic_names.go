@@ -3,15 +3,15 @@ package main
 import (
 	"errors"
 	"fmt"
-	"slices"
+	"strings"
 )
 
 // The scenarios in this file check the heads of topics whose names have an alias, or look like one. The table topics in
 // .ci/released/service defines the labels.
 
-// exchangeOnAllNames checks that an earlier release and the current build receive each other's events on each kind of name,
-// and that stored heads and positions survive an upgrade and a rollback. Node 1 must not be running.
-func (c *cluster) exchangeOnAllNames(released, current string, build int, step func(string, ...any)) error {
+// exchangeOnAllNames checks that the release and the current build receive each other's events on each kind of name,
+// and that stored heads and positions survive an upgrade.
+func (c *cluster) exchangeOnAllNames(released, current string, step func(string, ...any)) error {
 	labels := []string{"plain", "escaped", "long", "shaped"}
 	start := func(id int, program string) func() error { return func() error { return c.start(id, program) } }
 	stop := func(id int) func() error { return func() error { return c.stop(id, false) } }
@@ -37,57 +37,44 @@ func (c *cluster) exchangeOnAllNames(released, current string, build int, step f
 		start(1, released), start(2, current), publish(1, "a"), publish(2, "b"),
 		expect(1, "s1=a"), expect(1, "s2=b"), expect(2, "s1=a"), expect(2, "s2=b"),
 
-		// In the upgrade and the rollback, node 1 starts alone, so that it depends on its store.
+		// After the upgrade, node 1 starts alone, so that it depends on its store.
 		unsubscribe, publish(1, "c"), expect(2, "s1=a,c"), stop(2), stop(1),
 		start(1, current), expect(1, "s1=c"), publish(1, "d"), expect(1, "s1=c,d"),
-		unsubscribe, publish(1, "e"), stop(1),
-		start(1, released), expect(1, "s1=e"), publish(1, "f"), expect(1, "s1=e,f"),
 
-		start(2, current), expect(2, "s1=d,e,f"), publish(2, "g"), expect(1, "s2=g"),
+		start(2, current), expect(2, "s1=d"), publish(2, "e"), expect(1, "s2=e"),
 	)
 	if err != nil {
 		return err
 	}
-	step("both builds exchanged events on %d kinds of name, through an upgrade and a rollback", len(labels))
-	return c.separateNames(current, build >= firstWithNames, step)
+	step("both builds exchanged events on %d kinds of name, through an upgrade", len(labels))
+	return c.stopAll()
 }
 
-// separateNames checks two names with the same keys. Node 1 must be running an earlier release, and node 2 the current build.
-// Events stay with their name between nodes that separate the names, and reach both names if either end does not. The argument
-// separates says whether the release of node 1 does.
-func (c *cluster) separateNames(current string, separates bool, step func(string, ...any)) error {
-	kept := []string{"room:s2=minutes", "impostor:s3=spam"}
-	onOld, fromOld := []string{"room:s3=spam", "impostor:s2=minutes"}, []string{"room:s1=old", "impostor:s1=old"}
-	separating := []int{2, 3}
-	if separates {
-		onOld, fromOld = nil, fromOld[:1]
-		separating = append(separating, 1)
+// separateNames checks two names with the same keys. The events of either build must stay with their name.
+func (c *cluster) separateNames(released, current string, step func(string, ...any)) error {
+	kept := []string{"room:s1=minutes", "impostor:s2=spam", "room:s3=agenda", "impostor:s4=junk"}
+	for i, program := range []string{released, released, current, current} {
+		label, text, _ := strings.Cut(kept[i], fmt.Sprintf(":s%d=", i+1))
+		if err := c.start(i+1, program); err != nil {
+			return err
+		}
+		if err := c.tell(i+1, "publish-on "+label+" "+text); err != nil {
+			return err
+		}
 	}
-
-	err := inOrder(
-		func() error { return c.start(3, current) },
-		func() error { return c.tell(2, "publish-on room minutes") },
-		func() error { return c.tell(3, "publish-on impostor spam") },
-		func() error { return c.expect(1, slices.Concat(kept, onOld)...) },
-		func() error { return c.tell(1, "publish-on room old") },
-		func() error { return c.expect(2, slices.Concat(kept, fromOld)...) },
-		func() error { return c.expect(3, slices.Concat(kept, fromOld)...) },
-		c.stopAll,
-	)
-	if err != nil {
+	for id := range c.nodes {
+		if err := c.expect(id, kept...); err != nil {
+			return err
+		}
+	}
+	if err := c.stopAll(); err != nil {
 		return err
 	}
-
-	for _, id := range separating {
-		has := c.nodes[id].has
-		wrong := has["room:s3"] + has["impostor:s2"]
-		if separates {
-			wrong += has["impostor:s1"]
-		}
-		if wrong != "" {
+	for id, n := range c.nodes {
+		if wrong := n.has["impostor:s1"] + n.has["room:s2"] + n.has["impostor:s3"] + n.has["room:s4"]; wrong != "" {
 			return fmt.Errorf("node %d has received %q under the wrong name", id, wrong)
 		}
 	}
-	step("two names with the same keys shared no event between nodes that separate them")
+	step("two names with the same keys shared no event")
 	return nil
 }

@@ -67,7 +67,7 @@ func (c *cluster) replaceTombstones(peer, current string, holderDials bool, step
 		func() error { return c.put(writerID, "app:restarted", "yes") },
 		c.agree,
 		func() error { return c.awaitSameRecords(holderID, writerID, []string{fmt.Sprint("node:", writerID)}) },
-		// This run has received the losers too, and a released peer would never send it the winners.
+		// This run has received the losers too, and is not part of the check.
 		func() error { return c.stop(writerID, false) },
 	)
 	if err != nil {

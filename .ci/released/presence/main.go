@@ -1,5 +1,4 @@
-// Presence runs one node of a service that shows who is online, for the compatibility tests. It uses only the API of
-// release 7, so that .ci/released/run can compile it against that release, later ones and the current tree.
+// Presence runs one node of a service that shows who is online, for the compatibility tests.
 //
 //	presence <number> <address> <store directory> <seed address>...
 //

@@ -1,32 +1,26 @@
-// Rooms runs one node that subscribes to many topics, for the compatibility tests. It uses only the API of release 4, so
-// that .ci/released/run can compile it against that release, later ones and the current tree.
+// Rooms runs one node that subscribes to many topics, for the compatibility tests.
 //
 //	rooms <number> <address> <unused directory> <seed address>...
 //
 // For each line "<round>" of standard input, it publishes one event on each topic. It prints "is <round> <count>" once
 // it has received that round on all topics. A gap, a repeated round or a key that events.IsKey does not recognize is fatal.
 // It shuts down when standard input is closed.
-//
-// One topic has an escaped name. A build that rejects the name uses its alias.
 package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"os"
 	"sync"
-	"time"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
 const (
-	rooms = 400 // more than MaxTopics of releases 4 to 7
-	name  = "user/ann%40example.com"
-	alias = "user/ann_40example.com/fboTIRWd3pJdpjPC7lVp"
+	rooms = 400
+	name  = "user/ann%40example.com" // of the first topic, which has an alias in keys
 )
 
 func main() {
@@ -38,9 +32,6 @@ func main() {
 	check(err)
 	check(node.WaitCaughtUp(ctx))
 	bus, topics := events.For(node.Gossip), []string{name}
-	if events.MaxTopics < rooms {
-		topics[0] = alias
-	}
 	for i := 1; i < rooms; i++ {
 		topics = append(topics, fmt.Sprint("room/", i))
 	}
@@ -74,12 +65,7 @@ func main() {
 			break
 		}
 		for _, topic := range topics {
-			err := bus.Publish(ctx, topic, []byte(round), nil)
-			for events.MaxTopics < rooms && errors.Is(err, events.ErrTooManyTopics) {
-				time.Sleep(100 * time.Millisecond)
-				err = bus.Publish(ctx, topic, []byte(round), nil)
-			}
-			check(err)
+			check(bus.Publish(ctx, topic, []byte(round), nil))
 		}
 	}
 	for key := range node.Infos(events.KeyPrefix) {
@@ -87,10 +73,7 @@ func main() {
 			log.Fatalf("the key %q is not recognized as an event's", key)
 		}
 	}
-	if n, ok := any(node).(interface{ Shutdown(context.Context) error }); ok {
-		check(n.Shutdown(ctx))
-	}
-	check(node.Close())
+	check(node.Shutdown(ctx))
 }
 
 func check(err error) {

@@ -1,5 +1,4 @@
-// Service runs one node that uses calls, events and a counter, for the compatibility tests. It uses only the API of
-// release 4, so that .ci/released/run can compile it against that release, later ones and the current tree.
+// Service runs one node that uses calls, events and a counter, for the compatibility tests.
 //
 //	service <number> <address> <store directory> <seed address>...
 //
@@ -12,10 +11,10 @@
 //	member:<name>  the kind of the member's latest event; "failed" is final, so that a test cannot miss it
 //	answers        the names of the members that responded to the last query, separated by commas
 //	calls          "running" once a call of the command "call" has succeeded, and then its outcome
-//	asked:<name>   the outcome of the latest call of the command "ask": "ok", "dial-only" or "failed"
+//	asked:<name>   the outcome of the latest call of the command "ask": "ok" or "failed"
 //
 // The node is dial-only if the variable DIAL_ONLY is set.
-// It stops when standard input is closed, with Shutdown if the build has that method. Any gap in the events is fatal.
+// It shuts down when standard input is closed. Any gap in the events is fatal.
 package main
 
 import (
@@ -46,24 +45,20 @@ import (
 // A note is an event. It names its sender, which may no longer be a member when the event is delivered.
 type note struct{ From, Text string }
 
-// topics lists the topics by their labels. A build that rejects a name uses its alias, which leads to the same keys.
-var topics = map[string]struct{ name, alias string }{
-	"events":   {name: "notes"},
-	"plain":    {name: "tenant/7/sales"},
-	"escaped":  {name: "user/ann%40example.com", alias: "user/ann_40example.com/fboTIRWd3pJdpjPC7lVp"},
-	"long":     {name: strings.Repeat("long", 20), alias: strings.Repeat("long", 11)[:43] + "/WqHc5yg2_k2TX3FCqxvD"},
-	"shaped":   {name: "tenant/7/engineering-planning"}, // looks like an alias
-	"room":     {name: "board+meeting", alias: "board_meeting/szRTYhHFlHR3SpHcdpML"},
-	"impostor": {name: "board_meeting/szRTYhHFlHR3SpHcdpML"},
+// topics has the names of the topics by their labels.
+var topics = map[string]string{
+	"events":   "notes",
+	"plain":    "tenant/7/sales",
+	"escaped":  "user/ann%40example.com",
+	"long":     strings.Repeat("long", 20),
+	"shaped":   "tenant/7/engineering-planning", // looks like an alias
+	"room":     "board+meeting",
+	"impostor": "board_meeting/szRTYhHFlHR3SpHcdpML", // the alias of "room"
 }
 
 // topic returns the topic with the given label.
 func topic(label string) events.Topic[note] {
-	name := topics[label].name
-	if alias := topics[label].alias; alias != "" && events.MaxTopicName <= 64 {
-		name = alias
-	}
-	return events.NewTopic(name, gossip.JSON[note](), nil)
+	return events.NewTopic(topics[label], gossip.JSON[note](), nil)
 }
 
 type service struct {
@@ -106,10 +101,7 @@ func main() {
 		command, arg, _ := strings.Cut(in.Text(), " ")
 		s.execute(ctx, command, arg)
 	}
-	if node, ok := any(s.Node).(interface{ Shutdown(context.Context) error }); ok {
-		check(node.Shutdown(ctx))
-	}
-	check(s.Close())
+	check(s.Shutdown(ctx))
 	s.unsubscribe()
 }
 
@@ -206,10 +198,8 @@ func (s *service) keepAsking(ctx context.Context, name string) {
 		all, outcome := s.Members(), "failed"
 		if i := slices.IndexFunc(all, func(m members.Member) bool { return m.Name == name }); i >= 0 {
 			response, err := s.who.Call(ctx, calls.For(s.Gossip), all[i].NodeID, "I am ")
-			if response == "I am "+name {
+			if err == nil && response == "I am "+name {
 				outcome = "ok"
-			} else if errors.Is(err, calls.ErrDialOnly) {
-				outcome = "dial-only"
 			}
 		}
 		if outcome != last {
