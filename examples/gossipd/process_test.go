@@ -391,6 +391,13 @@ func newNode(t *testing.T, cfg gossip.Config) (*gossip.Gossip, *members.View) {
 // startNode runs the node "web-1" and returns the address of its control API.
 func startNode(t *testing.T, cfg gossip.Config) string {
 	t.Helper()
+	_, api := serveNode(t, cfg)
+	return api
+}
+
+// serveNode is like startNode, but also returns the node.
+func serveNode(t *testing.T, cfg gossip.Config) (*gossip.Gossip, string) {
+	t.Helper()
 	api := "unix:" + filepath.Join(testenv.SocketDir(t), "api")
 	control, err := transport.Listen(api)
 	if err != nil {
@@ -411,7 +418,7 @@ func startNode(t *testing.T, cfg gossip.Config) string {
 			t.Fatal(err)
 		}
 	}
-	return api
+	return g, api
 }
 
 // gossipd runs a gossipd command in this process and returns its standard output.

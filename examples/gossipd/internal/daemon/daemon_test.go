@@ -88,7 +88,25 @@ func TestLastAddress(t *testing.T) {
 	}
 }
 
-// TestIsWorthKeeping checks which earlier choices survive an upgrade that changes how the address is chosen.
+// TestFrozenChosenAddress reads the file that each release has written to its store.
+func TestFrozenChosenAddress(t *testing.T) {
+	dirs, err := filepath.Glob("../../testdata/backups/release*")
+	if err != nil || len(dirs) == 0 {
+		t.Fatalf("found no frozen files: %v", err)
+	}
+	locals := []net.Addr{
+		&net.IPNet{IP: net.IPv4(10, 8, 0, 2), Mask: net.CIDRMask(24, 32)},
+		&net.IPNet{IP: net.IPv4(192, 0, 2, 7), Mask: net.CIDRMask(24, 32)},
+	}
+	for _, dir := range dirs {
+		d := Daemon{Settings: config.Settings{Listen: ":7946", Store: dir}}
+		if last, ok := d.lastAddress(&net.TCPAddr{Port: 7946}, locals); !ok || last.String() != "192.0.2.7:7946" {
+			t.Errorf("%s: the last address is %q, %t, want 192.0.2.7:7946", dir, last, ok)
+		}
+	}
+}
+
+// TestIsWorthKeeping checks which of its previous choices a node prefers to a new address.
 func TestIsWorthKeeping(t *testing.T) {
 	for _, c := range []struct {
 		last, other string
