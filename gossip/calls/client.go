@@ -67,8 +67,7 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 	case wire.CallPanicked:
 		k.finish(nil, true, ErrPanic)
 	case wire.CallTooLarge:
-		text := cmp.Or(string(payload), string(tooLarge("response", MaxPayload))) // release 4 sends no text
-		k.finish(nil, true, remoteError(gossip.ErrTooLarge, text))
+		k.finish(nil, true, remoteError(gossip.ErrTooLarge, string(payload)))
 	case wire.CallRequestTooLarge:
 		k.finish(nil, false, remoteError(gossip.ErrTooLarge, string(payload)))
 	case wire.CallNoHandler:
@@ -202,7 +201,6 @@ func (e *Endpoint) start(ctx context.Context, k *call, to gossip.NodeID, method 
 	k.abandon = func() { c.abandon(k) }
 	c.calls[k], c.idle = struct{}{}, 0
 	c.enqueue(k.lane, &k.request)
-	c.checkRequest(k)
 	return nil
 }
 
@@ -223,13 +221,8 @@ func (e *Endpoint) route(to gossip.NodeID) (*conn, error) {
 	return c, err
 }
 
-// maxStarted returns the maximum number of requests without a response on c.
-func (c *conn) maxStarted() int {
-	if c.hasParts() {
-		return 2 * MaxPending
-	}
-	return MaxPending
-}
+// maxStarted is the maximum number of requests without a response on one connection.
+const maxStarted = 2 * MaxPending
 
 // hasRoom reports whether c takes another call of a method. Beyond MaxPending, a method may have a third as many calls
 // as there are places left, so that even several methods that hang leave room for the others.
@@ -238,25 +231,17 @@ func (c *conn) hasRoom(method string) bool {
 	if l := c.lanes[method]; l != nil {
 		own = l.calls
 	}
-	return len(c.calls) < MaxPending || 3*own < 2*MaxPending-len(c.calls) && len(c.started) < c.maxStarted()
-}
-
-// checkRequest fails k if the member cannot receive its request, which is not known before the dial has ended.
-func (c *conn) checkRequest(k *call) {
-	if err := checkSize(k.request.Payload, MaxPayload); err != nil && c.link != nil && !c.hasParts() {
-		k.finish(nil, false, fmt.Errorf("%w, which the member's release cannot raise", err))
-		c.abandon(k)
-	}
+	return len(c.calls) < MaxPending || 3*own < maxStarted-len(c.calls) && len(c.started) < maxStarted
 }
 
 // mayStart reports whether the first frame of the request of k may be sent. If not, the writer is woken when that may
 // have changed.
 func (c *conn) mayStart(k *call) bool {
-	if c.hasParts() && !k.lane.pace.allows() {
+	if !k.lane.pace.allows() {
 		c.timePace(k.lane)
 		return false
 	}
-	return len(c.started) < c.maxStarted()
+	return len(c.started) < maxStarted
 }
 
 // startRequest completes the request of k, whose first frame is about to be sent. Requests overtake each other in the
@@ -267,7 +252,7 @@ func (c *conn) startRequest(k *call) {
 	m.ID, c.started[c.lastID] = c.lastID, k
 	k.lane.pace.started++
 	c.e.recordSent(k)
-	if c.hasParts() && k.limit != MaxPayload {
+	if k.limit != MaxPayload {
 		m.Limit = uint64(k.limit)
 	}
 	// The deadline travels as a duration, because the clocks of two nodes differ. Contexts measure it with package
@@ -386,8 +371,6 @@ func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
 		return nil, ErrMemberFailed
 	case !wire.Caps(desc.GetCapabilities()).Has(wire.CapCalls):
 		return nil, ErrUnsupported
-	case desc.GetDialOnly() && !wire.Caps(desc.GetCapabilities()).Has(wire.CapRoutes):
-		return nil, ErrDialOnly
 	case len(e.outgoing) >= hook.MaxConns && !e.closeIdlest():
 		return nil, fmt.Errorf("%w: calls to %d members are in progress, which is the limit of call connections", ErrBusy, len(e.outgoing))
 	}
@@ -439,9 +422,6 @@ func (c *conn) opened(began time.Duration) {
 	c.dialTime = c.e.now() - began
 	c.finishProbes()
 	c.refuseIfWarming()
-	for k := range c.calls {
-		c.checkRequest(k)
-	}
 }
 
 // dialEnded records the outcome of the dial. It closes c for the refusals that have errors of their own.

@@ -300,8 +300,8 @@ func TestIdleConnectionsClose(t *testing.T) {
 	})
 }
 
-// A node of an earlier release publishes a descriptor without capabilities. .ci/released/run tests the real releases.
-func TestMemberOfEarlierRelease(t *testing.T) {
+// A program may publish the descriptor of another process, which then has no capabilities.
+func TestMemberWithoutCapabilities(t *testing.T) {
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, nil)
 		must(s, c.App(1).AddInfoProto(gossip.MakeNodeIDKey(9), &gossip.NodeDescriptor{

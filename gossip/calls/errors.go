@@ -22,11 +22,12 @@ var (
 	// ErrMemberFailed means that the member has failed, or that it restarted during the call.
 	ErrMemberFailed = errors.New("calls: member has failed")
 
-	// ErrUnsupported means that the member runs a release without calls.
-	ErrUnsupported = errors.New("calls: member runs a release without calls")
+	// ErrUnsupported means that the member's descriptor or handshake does not offer calls. Every node of this library offers
+	// them, so the member is another implementation of the protocol, or a descriptor that a program has published.
+	ErrUnsupported = errors.New("calls: member does not support calls")
 
-	// ErrDialOnly means that the member sets [gossip.Config.DialOnly], and that it or its hubs run a release that cannot
-	// route calls to it.
+	// ErrDialOnly means that the member sets [gossip.Config.DialOnly], and that it or its hubs do not offer to route
+	// calls. As with ErrUnsupported, they are then not nodes of this library.
 	ErrDialOnly = gossip.ErrDialOnly
 
 	// ErrUnreachable means that the connection to the member could not be opened, was refused or was lost. The error

@@ -123,7 +123,7 @@ func (c *conn) nextMessage() *message {
 		}
 	}
 	// No other queue gets the turn if the window is full, because short payloads could then starve long ones.
-	if next == nil || c.hasParts() && !c.window.Allows(len(next.messages[0].Payload)) {
+	if next == nil || !c.window.Allows(len(next.messages[0].Payload)) {
 		return nil
 	}
 	return next.messages[0]
@@ -139,16 +139,14 @@ func (c *conn) takeFrame(m *message) wire.Call {
 		f = wire.Call{ID: m.ID, Kind: m.Kind, Offset: uint64(m.taken)}
 	}
 	f.Payload = rest
-	if c.hasParts() && len(rest) > c.window.PartSize() {
+	if len(rest) > c.window.PartSize() {
 		f.Payload = rest[:c.window.PartSize()]
 		if m.taken == 0 {
 			f.Size = uint64(len(rest))
 		}
 	}
 	cost := frameCost + len(f.Method) + len(f.Payload)
-	if c.hasParts() {
-		c.window.Add(cost)
-	}
+	c.window.Add(cost)
 	c.served = max(c.served, m.queue.served)
 	m.queue.served = c.served + uint64(cost)
 	m.taken += len(f.Payload)

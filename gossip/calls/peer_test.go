@@ -42,7 +42,7 @@ func recv(t *testing.T, l transport.Link) *gossippb.Response {
 
 func hello() *gossippb.Hello {
 	return &gossippb.Hello{MinVersion: 1, MaxVersion: 1, Reason: gossippb.Reason_FOR_CALLS, Incarnation: 1,
-		Capabilities: uint64(gossippb.Capability_CAPABILITY_CALLS)}
+		Capabilities: uint64(gossippb.Capability_CAPABILITY_CALLS | gossippb.Capability_CAPABILITY_CALL_PARTS)}
 }
 
 // connect dials n with the given node ID and Hello, and returns the link and n's Hello.
@@ -130,8 +130,8 @@ func TestMisbehavingCallerIsDisconnected(t *testing.T) {
 	for name, misbehave := range map[string]func(*testing.T, transport.Link){
 		"repeats a request": func(t *testing.T, l transport.Link) { send(t, l, request(1, "wait")) },
 		"sends garbage":     func(t *testing.T, l transport.Link) { must(t, l.Send([]byte{0xff})) },
-		"exceeds MaxPending": func(t *testing.T, l transport.Link) {
-			for id := range uint64(calls.MaxPending + 1) {
+		"exceeds twice MaxPending": func(t *testing.T, l transport.Link) {
+			for id := range uint64(2*calls.MaxPending + 1) {
 				send(t, l, request(id+2, "wait"))
 			}
 		},
@@ -235,7 +235,7 @@ func TestCallerChecksHello(t *testing.T) {
 	}{
 		{"other node", func(r *gossippb.Response) { r.NodeId++ }, calls.ErrUnreachable},
 		{"other cluster", func(r *gossippb.Response) { r.Hello.ClusterId = "other" }, gossip.ErrOtherCluster},
-		{"downgraded", func(r *gossippb.Response) { r.Hello.Capabilities = 0 }, calls.ErrUnsupported},
+		{"without calls", func(r *gossippb.Response) { r.Hello.Capabilities = 0 }, calls.ErrUnsupported},
 		{"no Hello", func(r *gossippb.Response) { r.Hello = nil }, calls.ErrUnreachable},
 		{"refuses", func(r *gossippb.Response) {
 			r.Hello.Verdict, r.Hello.Refusal = gossippb.Verdict_REFUSED, gossippb.Refusal_NOT_MEMBER

@@ -125,8 +125,8 @@ func (t *turn) tell(ctx context.Context, kind turnEventKind) {
 func (e *Endpoint) awaitTurn(ctx context.Context, t *turn, serial uint64) error {
 	var p *call
 	e.mu.Lock()
-	// Endpoint.start reports an error of route. A member of release 4 sends nothing on a connection without calls.
-	if c, _ := e.route(t.to); c != nil && (c.link == nil || (t.strict || t.wary) && c.hasParts()) {
+	// Endpoint.start reports an error of route.
+	if c, _ := e.route(t.to); c != nil && (c.link == nil || t.strict || t.wary) {
 		p = c.probe()
 	}
 	e.mu.Unlock()
@@ -158,9 +158,6 @@ func (e *Endpoint) watchTurn(ctx context.Context, t *turn, k *call, serial uint6
 			return
 		}
 		p, timeout := c.probe(), probeTimeout+c.dialTime
-		if c.link != nil && !c.hasParts() {
-			timeout += 2 * tickInterval // the member ignores pings, but sends heartbeats
-		}
 		e.mu.Unlock()
 		if !e.await(ctx, serial, timeout, p.done) {
 			t.tell(ctx, memberSilent)
@@ -198,7 +195,7 @@ func (e *Endpoint) await(ctx context.Context, serial uint64, timeout time.Durati
 func (c *conn) probe() *call {
 	p := &call{done: make(chan struct{}), conn: c}
 	c.calls[p], c.probes = struct{}{}, append(c.probes, p)
-	if c.link != nil && c.hasParts() {
+	if c.link != nil {
 		c.window.Solicit()
 		c.wakeWriter()
 	}

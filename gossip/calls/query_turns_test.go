@@ -57,7 +57,7 @@ func (c *crowd) serve(t *testing.T, l transport.Link, id uint64) {
 		switch {
 		case id < c.darkBelow.Load():
 		case r.Hello.GetReason() == gossippb.Reason_FOR_CALLS:
-			h := helloWithParts()
+			h := hello()
 			h.Verdict = gossippb.Verdict_ADMITTED
 			send(t, l, &gossippb.Response{NodeId: id, Hello: h})
 		case r.Call == nil:

@@ -155,7 +155,7 @@ func (c *conn) receiveRequest(m wire.Call) error {
 		}
 		return nil
 	case m.Kind != wire.CallRequest:
-		return nil // a later release may add kinds
+		return nil // unknown kinds are ignored, so that the protocol can gain new ones
 	case m.Offset > 0 && m.ID <= c.lastID:
 		if j := c.jobs[m.ID]; j != nil {
 			return c.receivePart(j, m)
@@ -163,8 +163,8 @@ func (c *conn) receiveRequest(m wire.Call) error {
 		return nil // the part has crossed the rejection of its request
 	case m.ID <= c.lastID || m.Offset > 0:
 		return fmt.Errorf("%w: request %d follows request %d", gossip.ErrMisbehaved, m.ID, c.lastID)
-	case len(c.jobs)+len(c.control) > c.maxStarted(): // c.control may also hold one heartbeat
-		return fmt.Errorf("%w: more than %d requests are in progress", gossip.ErrMisbehaved, c.maxStarted())
+	case len(c.jobs)+len(c.control) > maxStarted: // c.control may also hold one heartbeat
+		return fmt.Errorf("%w: more than %d requests are in progress", gossip.ErrMisbehaved, maxStarted)
 	}
 	if err := c.check(); err != nil {
 		return err
@@ -187,7 +187,7 @@ func (c *conn) receiveRequest(m wire.Call) error {
 // startJob adds the job of the request whose first frame is m.
 func (c *conn) startJob(m wire.Call) *job {
 	j := newJob(m.Method, MaxPayload, time.Time{})
-	if m.Limit > 0 && c.hasParts() {
+	if m.Limit > 0 {
 		j.limit = int(min(m.Limit, maxSize))
 	}
 	if m.Timeout > 0 && m.Timeout < math.MaxInt64/uint64(time.Microsecond) {
@@ -237,10 +237,6 @@ func (c *conn) respond(j *job, kind wire.CallKind, payload []byte) {
 		j.hold(uint64(len(payload)))
 		c.enqueue(j.lane, m)
 		return
-	case wire.CallRequestTooLarge:
-		if !c.hasParts() {
-			kind = wire.CallBadRequest
-		}
 	}
 	c.endJob(j)
 	c.send(wire.Call{ID: m.ID, Kind: kind, Payload: payload})

@@ -15,8 +15,8 @@ import (
 // whether a request that was on its way has been handled. As with GOAWAY in HTTP/2, the callee therefore names the last
 // request that it has received, and the caller closes the connection once it has all responses.
 
-// linger is how long an idle, stopped Endpoint waits for its callers to close their connections. A caller may be dead,
-// or run release 4, which does not close them.
+// linger is how long an idle, stopped Endpoint waits for its callers to close their connections. A caller that is dead
+// or paused never closes them.
 const linger = 500 * time.Millisecond
 
 // drain returns a channel that is closed once the calls in progress, in both directions, have finished.

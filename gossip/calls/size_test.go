@@ -4,10 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"runtime"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -31,13 +29,6 @@ func noise(size int) []byte {
 	b := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
 	return b
-}
-
-// helloWithParts returns the Hello of a peer that reassembles payloads. The function hello returns that of release 4.
-func helloWithParts() *gossippb.Hello {
-	h := hello()
-	h.Capabilities |= uint64(gossippb.Capability_CAPABILITY_CALL_PARTS)
-	return h
 }
 
 // part returns a frame of a request for the method "large". It is the first part if size is not zero.
@@ -108,48 +99,6 @@ func TestOversizedCallWithoutHandler(t *testing.T) {
 	})
 }
 
-func TestLargeCallsWithRelease4(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network, one, two := pair(t)
-		e, large := calls.For(one.Gossip), sized("large", 1<<20)
-		impersonate(t, network, two, func(l transport.Link, admitted *gossippb.Response) {
-			send(t, l, admitted)
-			for r := recv(t, l); r != nil; r = recv(t, l) {
-				if c := r.Call; c.Size+c.Offset+c.Limit+c.Ping+c.Pong != 0 {
-					t.Errorf("a member of release 4 got %.100v", c)
-				}
-				r.Call.Kind = gossippb.CallKind_CALL_OK
-				send(t, l, r)
-			}
-		})
-		for range 2 { // before and after the dial
-			_, err := large.Call(t.Context(), e, two.GetNodeID(), make([]byte, calls.MaxPayload+1))
-			wantError(t, err, gossip.ErrTooLarge, false)
-			if !strings.Contains(fmt.Sprint(err), "release") {
-				t.Errorf("the error %q does not blame the member's release", err)
-			}
-		}
-		for range 5 { // more than a window, which that member never acknowledges
-			_, err := large.Call(t.Context(), e, two.GetNodeID(), make([]byte, calls.MaxPayload))
-			must(t, err)
-		}
-
-		size, from := calls.MaxPayload, network.Listen("caller")
-		defer from.Close()
-		must(t, large.Handle(e, func(context.Context, calls.Caller, []byte) ([]byte, error) { return make([]byte, size), nil }))
-		l, _ := connect(t, from, one, 9, hello())
-		send(t, l, request(1, "large"))
-		if got := recv(t, l).GetCall(); got.GetKind() != gossippb.CallKind_CALL_OK || len(got.Payload) != size {
-			t.Errorf("a caller of release 4 got %.100v, want the response in one frame", got)
-		}
-		size++
-		send(t, l, request(2, "large"))
-		if got := recv(t, l).GetCall(); got.GetKind() != gossippb.CallKind_CALL_TOO_LARGE {
-			t.Errorf("a caller of release 4 got %.100v, want CALL_TOO_LARGE", got)
-		}
-	})
-}
-
 // Callers declare large requests, and then send only heartbeats.
 func TestDeclaredRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -162,7 +111,7 @@ func TestDeclaredRequestsAreBounded(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		var links []transport.Link
 		for id := range uint64(places + 1) {
-			l, _ := connect(t, from, n, 100+id, helloWithParts())
+			l, _ := connect(t, from, n, 100+id, hello())
 			send(t, l, part(1, limit+1, 0, "x"))
 			if got := recv(t, l).GetCall(); got.GetKind() != gossippb.CallKind_CALL_REQUEST_TOO_LARGE {
 				t.Errorf("the first part of an oversized request got %v", got)
@@ -206,7 +155,7 @@ func TestMalformedPartsCloseTheConnection(t *testing.T) {
 			network, n, _ := pair(t)
 			e := calls.For(n.Gossip)
 			must(t, e.Handle("large", mirror, nil))
-			l, _ := connect(t, nodetest.NewPeer(t, network), n, 9, helloWithParts())
+			l, _ := connect(t, nodetest.NewPeer(t, network), n, 9, hello())
 			send(t, l, part(1, 6, 0, "ab"))
 			send(t, l, next)
 			synctest.Wait()
@@ -221,7 +170,6 @@ func TestCallerRejectsDeclaredResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, one, two := pair(t)
 		impersonate(t, network, two, func(l transport.Link, admitted *gossippb.Response) {
-			admitted.Hello.Capabilities = helloWithParts().Capabilities
 			send(t, l, admitted)
 			send(t, l, &gossippb.Response{Call: &gossippb.Call{Id: recv(t, l).Call.Id, Kind: gossippb.CallKind_CALL_OK,
 				Size: 1 << 63, Payload: []byte("x")}})

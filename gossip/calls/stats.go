@@ -76,7 +76,7 @@ type Counts struct {
 
 	// Failed counts all other errors by cause, and is nil if there were none. The causes are "timeout", "unreachable",
 	// "unknown_member", "no_handler", "busy", "bad_request", "bad_response", "too_large", "handler_error", "panic" and
-	// "other". Later releases may add more.
+	// "other". The list may grow.
 	Failed map[string]uint64
 
 	Recent       uint64            // calls that ended in the last 50 to 60 seconds, with any result
