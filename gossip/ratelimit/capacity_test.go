@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
@@ -170,26 +169,5 @@ func TestEveryTenantWithALimitHasABucket(t *testing.T) {
 			admitted += c.burst(strconv.Itoa(i), 1, 0, 1)
 		}
 		c.wantCount("admitted beyond the limits", admitted, 0, 0)
-	})
-}
-
-// Earlier releases refuse a snapshot that is much larger than their own can be.
-func TestEarlierReleaseGetsTheHeaviestBuckets(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
-	simulate(t, func(s *gossiptest.Sim) {
-		const abc, header, record = "\xba\x78\x16\xbf\x8f\x01\xcf\xea", 4, 10
-		c := newCluster(s, 1, 10, day, nil)
-		for i := range 70_000 {
-			c.burst(strconv.Itoa(i), 1, 0)
-		}
-		c.burst("abc", 2, 0)
-		s.RunFor(5 * time.Second)
-		got, err := calls.For(c.App(0).Gossip).Call(s.Context(), 1, "ratelimit.buckets", []byte("api"))
-		must(s, err)
-		c.wantCount("records", (len(got)-header)/record, 65_536, 65_536)
-		if !strings.Contains(string(got), abc) {
-			s.Error("the snapshot lacks the heaviest tenant")
-		}
-		c.wantWarning(0, "earlier release")
 	})
 }

@@ -1,12 +1,10 @@
 package ratelimit_test
 
 import (
-	"context"
 	"fmt"
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
@@ -194,26 +192,6 @@ func TestLimitArrivesAfterTheReports(t *testing.T) {
 		c.use("a", 7, 0)
 		set(c, 1, rate{10, day})
 		c.wantCount("requests left", c.left("a", 1), 3, 4) // reports round the used tokens down
-	})
-}
-
-// The other member responds as release 6 does: only to the plain name, and with 7 of a limit of 10 for the tenant "abc".
-func TestLimitArrivesAfterASnapshotWithoutPeriod(t *testing.T) {
-	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		opts := &gossiptest.NodeOptions{Network: net}
-		respond := func(_ context.Context, _ calls.Caller, name []byte) ([]byte, error) {
-			if string(name) != "api" {
-				return nil, nil
-			}
-			return []byte("\x01\x01\x0a\x00\xba\x78\x16\xbf\x8f\x01\xcf\xea\xd8\x36"), nil
-		}
-		nodetest.Must(t, calls.For(gossiptest.NewNode(t, opts).Gossip).Handle("ratelimit.buckets", respond, nil))
-		l := open(t, gossiptest.NewNode(t, opts).Gossip, "api", 1, time.Second)
-		time.Sleep(50 * time.Second)
-		nodetest.Must(t, l.SetTenantLimit("abc", 10, day))
-		if got := admitted(l, "abc", 10); got != 3 {
-			t.Errorf("admitted %d after 7 of 10, want 3", got)
-		}
 	})
 }
 

@@ -250,35 +250,36 @@ func TestLastRequestsAreReported(t *testing.T) {
 // The snapshots are written as snapshot.go specifies them. The tenant ID is the start of the SHA-256 hash of "abc".
 func TestSnapshotFormat(t *testing.T) {
 	const abc = "\xba\x78\x16\xbf\x8f\x01\xcf\xea"
-	const seven = "\x01\x01\x0a\x00" + abc + "\xd8\x36" // version 1, complete, a limit of 10, no report, and 7,000 thousandths
 
-	// Version 2, complete, 10 in 2^56 ns, and report 1. The tenant has used 7,000 thousandths of its own 20 in 2^56 ns,
-	// and had used as many 0 ms ago under a quota that refills them in 0.7 times 2^56 ns.
+	// Version 3, complete, 10 in 2^56 ns, and report 1. The header continues with one member, node 1, and its report 1. The
+	// tenant has used 7,000 thousandths of its own 20 in 2^56 ns, and had used as many 0 ms ago under a quota that refills
+	// them in 0.7 times 2^56 ns.
 	const period = "\x80\x80\x80\x80\x80\x80\x80\x80\x01"
-	const header, record = "\x02\x01\x0a" + period + "\x01", abc + "\xd8\x36"
-	third := "\x03" + header[1:] // continues with the number of members, and the ID and the sequence number of each
+	const start = "\x03\x01\x0a" + period + "\x01"
+	const header, record = start + "\x01\x01\x01", abc + "\xd8\x36"
+	const seven = header + record + "\x00" // without flags
 	own := header + record + "\x03\x14" + period + "\xd8\x36\x00" + string(binary.AppendUvarint(nil, 50_440_315_826))
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 1, 10, 1<<56, nil)
 		c.burst("abc", 7, 0)
 		c.setTenantLimit("abc", 20, 1<<56, 0)
 		s.RunFor(time.Microsecond) // for the report
-		if got, err := calls.For(c.App(0).Gossip).Call(s.Context(), 1, "ratelimit.buckets", []byte("api\x00\x02")); string(got) != own {
-			s.Errorf("snapshot = %x, %v, want %x", got, err, own)
-		}
-	})
-	simulate(t, func(s *gossiptest.Sim) {
-		c := newCluster(s, 1, 10, 1000*day, nil)
-		c.use("abc", 7, 0)
-		if got, err := calls.For(c.App(0).Gossip).Call(s.Context(), 1, "ratelimit.buckets", []byte("api")); string(got) != seven {
-			s.Errorf("snapshot = %x, %v, want %x", got, err, seven)
+		for _, tt := range []struct{ request, want string }{
+			{request: "api\x00\x03", want: own},
+			{request: "api\x00\x04"},
+			{request: "api"},
+		} {
+			got, err := calls.For(c.App(0).Gossip).Call(s.Context(), 1, "ratelimit.buckets", []byte(tt.request))
+			if string(got) != tt.want || err != nil {
+				s.Errorf("the response to %q = %x, %v, want %x", tt.request, got, err, tt.want)
+			}
 		}
 	})
 	for value, wantMalformed := range map[string]uint64{
-		seven: 0, "\x01": 1, "\x04" + seven[1:]: 1, "\x01\x02" + seven[2:]: 1, "\x01\x01\x00": 1, seven + "x": 1, seven[:len(seven)-1]: 1,
+		seven: 0, "\x03": 1, "\x02" + seven[1:]: 1, "\x04" + seven[1:]: 1, "\x03\x02" + seven[2:]: 1, "\x03\x01\x00": 1, seven + "x": 1,
 		"\xef\xbb\xbf" + seven: 1, seven + "\r\n": 1,
-		third + "\x01\x01\x07" + record + "\x00": 0, third: 1, third + "\x02\x01\x07": 1, third + period: 1,
-		own: 0, header + record + "\x00": 0, own[:len(own)-1]: 1, header + record: 1, header + record + "\x04": 1,
+		start + "\x00" + record + "\x00": 0, start: 1, start + "\x02\x01\x07": 1, start + period: 1,
+		own: 0, own[:len(own)-1]: 1, header + record: 1, header + record + "\x04": 1,
 		header + record + "\x01\x00" + period: 1, header + record + "\x01\x01\x01": 1, header + record + "\x02\x01\x00" + period: 1,
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -116,7 +116,7 @@ func TestLoanIsBoundedAndRepaid(t *testing.T) {
 	}
 }
 
-// Nodes of an earlier release do not lend, so they would get no token if early retries could borrow as much as they are apart.
+// A client that waits would get no token if early retries could borrow as much as they are apart.
 func TestEarlyRetryBorrowsLess(t *testing.T) {
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, 1, 10*second, nil)

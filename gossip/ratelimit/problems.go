@@ -24,7 +24,6 @@ var (
 	errOmitted     = errors.New("tenants wait for a later report, because " + reportLimits)
 	errSlow        = fmt.Errorf("reports are more than %v apart, to stay within %d kB/s", promptInterval, maxBudget/1000)
 	errInterrupted = errors.New("the node stops before it could copy the buckets, and another member has copied its incomplete ones")
-	errOldMember   = fmt.Errorf("a member of an earlier release can copy only %d buckets", releasedTenants)
 )
 
 // overlapAdvice says how to keep the buckets in a deploy.

@@ -67,21 +67,20 @@ func (r *registry) retire(l *Limiter) {
 	}
 }
 
-// serve handles hook.BucketsMethod. It returns the snapshot of the named limiter, or nothing if there is no such limiter.
+// serve handles hook.BucketsMethod. It returns the snapshot of the named limiter, or nothing if there is no such limiter
+// or the request is for an unknown version.
 func (r *registry) serve(_ context.Context, from calls.Caller, request []byte) ([]byte, error) {
-	name, version := parseSnapshotRequest(request)
+	name, ok := parseSnapshotRequest(request)
+	if !ok {
+		return nil, nil
+	}
 	r.mu.Lock()
 	l := r.limiters[name]
 	r.mu.Unlock()
 	if l == nil {
 		return nil, nil
 	}
-	s := l.snapshot(from.NodeID)
-	if version < versionSequences && len(s.buckets) > releasedTenants {
-		s.keepHeaviest(releasedTenants)
-		l.warn(errOldMember, "Upgrade all members.")
-	}
-	return s.encode(version), nil
+	return l.snapshot(from.NodeID).encode(), nil
 }
 
 // sorted returns the limiters by name, an order that keeps simulations reproducible.

@@ -76,15 +76,14 @@ func (l *Limiter) followSequence(id gossip.NodeID, sequence uint64, isCopied boo
 }
 
 // adoptSequences takes from a snapshot how far it covers the reports of the living members. The next report of a member that
-// the limiter has not heard of would otherwise look as if all earlier ones were lost. The argument is nil if the snapshot is of
-// an earlier version, which is presumed to cover the reports so far. The caller must hold l.mu.
+// the limiter has not heard of would otherwise look as if all earlier ones were lost. The caller must hold l.mu.
 func (l *Limiter) adoptSequences(sequences map[gossip.NodeID]uint64) {
 	for _, m := range l.view.Living() {
 		p, isKnown := l.repairs.peers[m.NodeID]
 		switch covered := sequences[m.NodeID]; {
 		case !isKnown && covered > 0 && m.NodeID != l.g.GetNodeID():
 			l.repairs.peers[m.NodeID] = peer{sequence: covered}
-		case isKnown && (sequences == nil || covered >= p.uncovered):
+		case isKnown && covered >= p.uncovered:
 			p.uncovered = 0
 			l.repairs.peers[m.NodeID] = p
 		}

@@ -44,17 +44,16 @@ func FuzzDecodeSnapshot(f *testing.F) {
 	s := snapshot{isComplete: true, defaultQuota: q, buckets: []usage{{id: 1, parts: 2500, quota: q},
 		{id: 2, parts: math.MaxUint64, quota: newQuota(1, math.MaxInt64), former: formerUsage{math.MaxUint64, maxMillis, maxMillis}}}}
 	s.sequences = map[gossip.NodeID]uint64{1: 7, 300: math.MaxUint64}
-	for _, valid := range [][]byte{s.encode(versionPlain), s.encode(versionQuotas), s.encode(versionSequences)} {
-		f.Add(valid)
-		f.Add(valid[:len(valid)-1])
-	}
-	f.Add([]byte{1, 0, 0})
+	valid := s.encode()
+	f.Add(valid)
+	f.Add(valid[:len(valid)-1])
+	f.Add([]byte{snapshotVersion, 0, 0})
 	f.Fuzz(func(t *testing.T, value []byte) {
 		s, ok := decodeSnapshot(value)
 		if !ok {
 			return
 		}
-		if again, ok := decodeSnapshot(s.encode(value[0])); !ok || !reflect.DeepEqual(again, s) {
+		if again, ok := decodeSnapshot(s.encode()); !ok || !reflect.DeepEqual(again, s) {
 			t.Fatalf("decodeSnapshot(encode(%v)) = %v, %t", s, again, ok)
 		}
 

@@ -15,7 +15,7 @@ import (
 // how long it can wait. The notice outlasts the node, and tells a limiter that comes too late that there was something to copy.
 //
 // The value is the version byte, the writer's incarnation, and the time that it can wait, in milliseconds. Numbers are unsigned
-// varints. A node ignores a notice that has another version or is cut off. Release 8 and earlier neither read nor write notices.
+// varints. A node ignores a notice that has another version or is cut off.
 
 const (
 	noticeVersion = 1
@@ -69,7 +69,7 @@ func (l *Limiter) notice(r run) (grace time.Duration, ok bool) {
 }
 
 // findNotice returns a member that has recently stopped with buckets, or 0. The last report of a member that has left counts
-// too, because earlier releases write no notice.
+// too, because a node that has reached its limits cannot write the notice.
 func (l *Limiter) findNotice() gossip.NodeID {
 	node := hook.Of(l.g)
 	for key, info := range l.g.Infos(l.prefix) {
@@ -96,7 +96,7 @@ func (l *Limiter) copyContext(parent context.Context, id gossip.NodeID, timeout 
 		now := l.now()
 		if grace, ok := l.notice(source); ok {
 			end = min(end, now+grace)
-		} else if !wasDraining && l.isDraining(id) { // the only sign that an earlier release gives
+		} else if !wasDraining && l.isDraining(id) { // the source may be unable to write its notice
 			end = min(end, now+maxGrace)
 		}
 		if now >= end {
