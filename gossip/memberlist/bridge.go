@@ -14,7 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine"
 )
 
-// These names are shared with native members and with bridges of other releases, so they must not change.
+// These names are shared with native members and with other bridges, which are upgraded one at a time, so they
+// must not change.
 const (
 	clusterName   = "memberlist" // followed by a colon and the label, if there is one
 	topic         = "memberlist"
@@ -23,12 +24,13 @@ const (
 	fallbackKey   = "~memberlist:gossip"     // while it exists, all bridges leave broadcasts to memberlist
 	markPrefix    = "~memberlist:overtaken:" // followed by a node ID, a colon and a run; the value is a mark
 
-	// These are the attributes in the descriptor of a bridge. Release 5 has only the first two.
+	// These are the attributes in the descriptor of a bridge. No code here reads repairsAttribute and exactAttribute, but
+	// they are part of the protocol: a peer may send other packets to a bridge that lacks them.
 	bridgeAttribute   = "memberlist-bridge"
 	fullAttribute     = "memberlist-full"     // the bridge has no capacity for events, and so needs gossip
 	receiptsAttribute = "memberlist-receipts" // the bridge takes part in repairs; see repairer
-	repairsAttribute  = "memberlist-repairs"  // the bridge understands repairs with positions, which release 6 does not
-	exactAttribute    = "memberlist-exact"    // the bridge understands receipts for positions, which release 7 does not
+	repairsAttribute  = "memberlist-repairs"  // the bridge understands repairs with positions
+	exactAttribute    = "memberlist-exact"    // the bridge understands receipts for positions
 	tokenAttribute    = "memberlist-token="   // followed by the bridge's token
 )
 

@@ -118,7 +118,7 @@ func (b *bridge) introduce(ctx context.Context) {
 // Grapevine does not list. A long backoff delays no upgrade, because a new bridge is a cluster of its own, and dials
 // everyone until it finds another.
 //
-// Failed native members and bridges of release 5 have no token to ask for. They dial this bridge instead.
+// Failed native members have no token to ask for. They dial this bridge instead.
 func (b *bridge) wantedIntroductions() map[introduction]peer {
 	entries, failed := b.roster.snapshot(), b.roster.failedBridges()
 	self := entries[b.conf.Name].peer
@@ -144,7 +144,7 @@ func (b *bridge) wantedIntroductions() map[introduction]peer {
 		}
 	}
 	for name, p := range failed {
-		if _, isKnown := entries[name]; !isKnown && p.token != "" {
+		if _, isKnown := entries[name]; !isKnown {
 			wanted[introduction{missing, name, p.Address}] = p
 		}
 	}

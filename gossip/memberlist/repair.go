@@ -93,8 +93,7 @@ func newRepairer(b *bridge) *repairer {
 
 // acknowledge queues the receipt for a broadcast that Grapevine has delivered.
 func (r *repairer) acknowledge(m message) {
-	ring := r.b.roster.neighbors()
-	receipt := r.b.token.receipt(m, len(ring) == 0 || ring[len(ring)-1].peer.isExact)
+	receipt := r.b.token.receipt(m)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.receipts) == 0 {
@@ -129,7 +128,7 @@ func (r *repairer) watch(received message) {
 	if !received.isRepair && !received.isOwn && next.isAlive() && time.Since(next.Since) < catchUpTime {
 		return
 	}
-	m := repair{message: received, receipt: next.token.receipt(received, next.isExact), due: time.Now()}
+	m := repair{message: received, receipt: next.token.receipt(received), due: time.Now()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.bytes >= maxBacklog {

@@ -33,13 +33,10 @@ func (t token) repairTag() []byte {
 	return binary.BigEndian.AppendUint64([]byte{repairsPacket}, t.digest([]byte{repairsPacket}))
 }
 
-// receipt returns the receipt for m of the bridge with this token, which is the low half of a digest. If both neighbors have
-// exactAttribute, that is the digest of the position. Otherwise it is that of the bytes, which also confirms an equal broadcast of
-// another sender. The successor then gets no repair for that broadcast, and the sender's later repairs wait for it in vain.
-func (t token) receipt(m message, isExact bool) uint32 {
-	if !isExact {
-		return uint32(t.digest(m.data))
-	}
+// receipt returns the receipt for m of the bridge with this token, which is the low half of the digest of its position. A digest
+// of the bytes would also confirm an equal broadcast of another sender. The successor would then get no repair for that broadcast,
+// and the sender's later repairs would wait for it in vain.
+func (t token) receipt(m message) uint32 {
 	var at []byte
 	for _, n := range [...]uint64{uint64(m.sender), m.run, m.seq} {
 		at = binary.BigEndian.AppendUint64(at, n)
@@ -55,12 +52,6 @@ func (r *repairer) sendReceipts(to *Node, receipts []byte) {
 
 // send sends repairs to a bridge. It ignores errors, because memberlist logs a lasting failure when it probes the member.
 func (r *repairer) send(to entry, repairs []message) {
-	if !to.peer.takesRepairs {
-		for _, m := range repairs {
-			_ = r.b.list.SendBestEffort(to.listed, m.data)
-		}
-		return
-	}
 	// This name makes the port put the tag in front of the encrypted packet too. Another process at the same address, such as
 	// a member that has just been rolled back, then cannot parse the packet, and does not pass it to its application.
 	tag, node := to.peer.token.repairTag(), *to.listed

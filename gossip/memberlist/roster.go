@@ -26,9 +26,7 @@ type peer struct {
 	isBridge      bool
 	isFull        bool  // see fullAttribute
 	sendsReceipts bool  // see receiptsAttribute
-	takesRepairs  bool  // see repairsAttribute
-	isExact       bool  // see exactAttribute
-	token         token // empty for native members, and for bridges of release 5
+	token         token // empty for native members
 }
 
 func makePeer(m members.Member) peer {
@@ -37,8 +35,6 @@ func makePeer(m members.Member) peer {
 		p.isBridge = p.isBridge || a == bridgeAttribute
 		p.isFull = p.isFull || a == fullAttribute
 		p.sendsReceipts = p.sendsReceipts || a == receiptsAttribute
-		p.takesRepairs = p.takesRepairs || a == repairsAttribute
-		p.isExact = p.isExact || a == exactAttribute
 		if t, ok := strings.CutPrefix(a, tokenAttribute); ok {
 			p.token = token(t)
 		}
@@ -77,7 +73,7 @@ func (e entry) isShownAt(addr string) bool {
 }
 
 // isLegacy reports whether only memberlist is known to reach the member. A suspect counts, because it may have been
-// restarted with an old build.
+// restarted on memberlist alone.
 func (e entry) isLegacy() bool {
 	return e.listed != nil && !(e.peer.isAlive() && !e.peer.isFull && e.peer.Address == e.shown().Address())
 }

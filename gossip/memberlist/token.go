@@ -8,8 +8,6 @@ import (
 	"errors"
 	"io"
 	"net"
-
-	"github.com/grapevine-go/grapevine/gossip"
 )
 
 // A token is a random string that identifies one process. A bridge publishes its token in its descriptor, so only the
@@ -26,8 +24,8 @@ func (t token) digest(data []byte) uint64 {
 }
 
 // identityQuery is the first byte of a stream that asks whether a bridge has a certain identity, which follows in eight
-// big-endian bytes. It is the digest of no data under the bridge's token or, in release 5, the node ID of its name. If the
-// identity matches, the bridge responds with identityQuery. It then closes the stream.
+// big-endian bytes. It is the digest of no data under the bridge's token. If the identity matches, the bridge
+// responds with identityQuery. It then closes the stream.
 const identityQuery = '?'
 
 var errOtherProcess = errors.New("another process has the address")
@@ -42,11 +40,7 @@ func (p *port) checkIdentity(ctx context.Context, of peer) error {
 	c := newLinkConn(stream)
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
-	identity := uint64(of.NodeID)
-	if of.token != "" {
-		identity = of.token.digest(nil)
-	}
-	if _, err := c.Write(binary.BigEndian.AppendUint64([]byte{identityQuery}, identity)); err != nil {
+	if _, err := c.Write(binary.BigEndian.AppendUint64([]byte{identityQuery}, of.token.digest(nil))); err != nil {
 		return err
 	}
 	var response [1]byte
@@ -62,7 +56,7 @@ func (p *port) answerIdentityQuery(c net.Conn) {
 	if binary.Read(c, binary.BigEndian, &identity) != nil || p.isLeaving.Load() {
 		return
 	}
-	if identity == p.token.digest(nil) || identity == uint64(gossip.MakeNodeID(p.conf.Name)) {
+	if identity == p.token.digest(nil) {
 		_, _ = c.Write([]byte{identityQuery}) // if this fails, the peer asks again
 	}
 }

@@ -355,7 +355,7 @@ func TestOutagesDoNotSuspendLinks(t *testing.T) {
 // No broadcast may be lost while the bridges of a release are replaced one by one, and then brought back.
 func TestRollingUpgrade(t *testing.T) {
 	if len(releases) == 0 {
-		t.Skip("needs the code of the releases: run .ci/released/bridge")
+		t.Skip("needs the released code: run .ci/released/bridge")
 	}
 	for _, released := range slices.Sorted(maps.Keys(releases)) {
 		t.Run(string(released), func(t *testing.T) { upgradeAndRollBack(t, released) })
