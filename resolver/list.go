@@ -2,7 +2,6 @@ package resolver
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,7 +11,9 @@ import (
 	"strconv"
 	"strings"
 	"unicode"
-	"unicode/utf16"
+
+	textunicode "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -125,7 +126,8 @@ func parseList(data []byte, opts *Options) (list, error) {
 	if len(data) > maxList {
 		return l, fmt.Errorf("more than %d bytes", maxList)
 	}
-	data = toUTF8(data)
+	// Some Windows editors write a byte-order mark or UTF-16. The decoders do not fail, but replace invalid bytes.
+	data, _, _ = transform.Bytes(textunicode.BOMOverride(transform.Nop), data)
 	var specs []string
 	err := json.Unmarshal(data, &specs)
 	if err == nil {
@@ -178,23 +180,4 @@ func uncomment(line string) string {
 		}
 	}
 	return line
-}
-
-// toUTF8 strips a byte-order mark from data, and converts data to UTF-8 if the mark indicates UTF-16. Some Windows
-// editors save files that way.
-func toUTF8(data []byte) []byte {
-	var order binary.ByteOrder
-	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe")):
-		order = binary.LittleEndian
-	case bytes.HasPrefix(data, []byte("\xfe\xff")):
-		order = binary.BigEndian
-	default:
-		return bytes.TrimPrefix(data, []byte("\xef\xbb\xbf"))
-	}
-	var units []uint16
-	for data = data[2:]; len(data) >= 2; data = data[2:] {
-		units = append(units, order.Uint16(data))
-	}
-	return []byte(string(utf16.Decode(units)))
 }

@@ -5,7 +5,6 @@ import (
 	"crypto"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/binary"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -14,8 +13,10 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"unicode/utf16"
 	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // LoadTLS returns a mutual TLS configuration for both dialing and accepting links. Its arguments are the paths of
@@ -272,21 +273,7 @@ func (f file) blocks() ([]*pem.Block, error) {
 // decodeText converts data to UTF-8 with "\n" line endings and trims the whitespace around each line. It handles
 // byte-order marks and UTF-16, which editors and shells on Windows may produce.
 func decodeText(data []byte) string {
-	text := string(bytes.TrimPrefix(data, []byte("\ufeff")))
-	var order binary.ByteOrder
-	switch {
-	case strings.HasPrefix(text, "\xff\xfe"):
-		order = binary.LittleEndian
-	case strings.HasPrefix(text, "\xfe\xff"):
-		order = binary.BigEndian
-	}
-	if order != nil {
-		units := make([]uint16, len(data)/2-1)
-		for i := range units {
-			units[i] = order.Uint16(data[2*i+2:])
-		}
-		text = string(utf16.Decode(units))
-	}
+	text, _, _ := transform.String(unicode.BOMOverride(transform.Nop), string(data)) // does not fail, but replaces invalid bytes
 	lines := strings.Split(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text), "\n")
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])

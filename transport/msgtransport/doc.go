@@ -1,5 +1,5 @@
 // Package msgtransport connects gossip nodes through a message broker, such as NATS, MQTT, Redis Pub/Sub or PostgreSQL's
-// NOTIFY. It works with anything that can deliver a message to a name, and uses only the standard library.
+// NOTIFY. It works with anything that can deliver a message to a name, and imports no broker's client.
 //
 // You supply an adapter that connects, publishes and closes; see [Broker] and [Conn]. The directories examples/nats and
 // examples/plugins have adapters to copy. Each node receives in an inbox of its own, whose name is its address:

@@ -1,5 +1,5 @@
 // Package streamtransport connects gossip nodes over byte streams: TCP, TLS, Unix sockets, or anything else that
-// provides a [net.Listener] and a dial function. It is the lightest transport. It uses only the standard library,
+// provides a [net.Listener] and a dial function. It is the lightest transport. It needs no networking library,
 // and an idle link costs it no goroutines and 2 KiB of memory on each side.
 //
 //	t, err := streamtransport.Listen("10.0.0.1:7946", nil)

@@ -3,18 +3,18 @@ package config
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v4"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/files"
 )
@@ -215,21 +215,6 @@ func readText(path string) ([]byte, error) {
 	if format, _ := files.Compression(data); format != "" && !utf8.Valid(data) { // a shared key may begin like bzip2
 		return nil, fmt.Errorf("%s is compressed with %s, but must be plain text", path, format)
 	}
-	return []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(toUTF8(data))), nil
-}
-
-func toUTF8(data []byte) string {
-	var order binary.ByteOrder = binary.LittleEndian
-	switch {
-	case bytes.HasPrefix(data, []byte("\xff\xfe")):
-	case bytes.HasPrefix(data, []byte("\xfe\xff")):
-		order = binary.BigEndian
-	default:
-		return string(bytes.TrimPrefix(data, []byte("\ufeff")))
-	}
-	units := make([]uint16, len(data)/2)
-	for i := range units {
-		units[i] = order.Uint16(data[2*i:])
-	}
-	return string(utf16.Decode(units[1:]))
+	text, _, _ := transform.String(unicode.BOMOverride(transform.Nop), string(data)) // does not fail, but replaces invalid bytes
+	return []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(text)), nil
 }
