@@ -93,12 +93,12 @@ func TestAnswersAloneDoNotMakeAReadFresh(t *testing.T) {
 	})
 }
 
-// An instance of release 8 sends a digest in place of the key, and would take an empty answer for agreement.
+// The method must not reveal anything about keys that are not flags.
 func TestListFlagsRefusesOtherKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := startFlagNodes(t, gossiptest.NewNetwork(nil, nil), 2)
-		if got, err := listFlags.Call(t.Context(), nodes[0], nodes[1].GetNodeID(), [1]string{"e3b0c442"}); err == nil {
-			t.Errorf("listFlags with a digest = %v, nil, want an error", got)
+		if got, err := listFlags.Call(t.Context(), nodes[0], nodes[1].GetNodeID(), [1]string{"session:1"}); err == nil {
+			t.Errorf("listFlags with another key = %v, nil, want an error", got)
 		}
 	})
 }
