@@ -3,18 +3,14 @@
 package main
 
 import (
-	"flag"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 )
-
-var releasedClients = flag.String("released-clients", "", "`directory` with the sample clients of -released")
 
 // interpreter is a Python program that runs each line of its input, and prints its value or its exception on one line.
 const interpreter = `
@@ -210,64 +206,4 @@ func TestClientsPythonFork(t *testing.T) {
 	observer(`until(lambda: a.rooms() == {"lobby": 2})`, "True")
 	gatewayProcess.Kill()
 	observer(`until(lambda: a.rooms() == {})`, "True")
-}
-
-// TestClientsBesideRelease8 uses all three jobs on two daemons whose only seed is a daemon of release 8, and runs the
-// command and the sample clients of that release against them. See the check "examples" in .ci/checks.sh.
-func TestClientsBesideRelease8(t *testing.T) {
-	if *releasedBinary == "" || *releasedClients == "" {
-		t.Skip("requires -released and -released-clients")
-	}
-	t.Parallel()
-	addrs := freeAddrs(t)
-	old := newProcess(t, "old", "--cluster=mixed", "--name=old", "--listen="+addrs[0])
-	old.binary = *releasedBinary
-	old.start()
-	// Neither of the new daemons can be dialed, so everything between them passes through the old one.
-	a := newProcess(t, "a", "--cluster=mixed", "--name=a", "--dial-only", "--seeds="+addrs[0], "--rate-limits=api=10/10h")
-	b := newProcess(t, "b", "--cluster=mixed", "--name=b", "--dial-only", "--seeds="+addrs[0], "--rate-limits=api=10/10h")
-	a.start()
-	b.start()
-	py, _ := startPython(t, a, b, old)
-
-	py(`[i for i in range(200) if b.get("k", revision=a.put("k", str(i))) != str(i)]`, "[]")
-	py(`until(lambda: a.allow("api", "ann").limit and b.allow("api", "ann", cost=0).remaining == 0)`, "True")
-	py(`s = a.session(); s.enter("lobby", "ann", "away"); feed = b.follow()`, "None")
-	py(`tuple(next(feed))`, "('joined', 'lobby', 'ann', 'away')")
-
-	py(`revision = a.put("k", "new", replicas=1)`, "None")
-	for _, call := range []string{
-		`get("k", revision=revision)`, `get("none", revision=a.delete("none"))`, `get("k", revision=old.put("x", ""))`,
-		`allow("api", "ann")`, `room("lobby")`, `follow().__next__()`,
-	} {
-		py("old."+call, "TooOld")
-	}
-	py(`with gossipd.Client(old.api, timeout=2).session() as other: other.flush()`, "TooOld")
-	revision, _ := a.run("put", "k", "new", "--print-revision")
-	old.fails("get k --revision="+revision, "too old")
-	old.fails("put x y --print-revision", "too old")
-
-	released := func(name string, args ...string) string {
-		t.Helper()
-		out, err := clientOf(t, b, name, args...).CombinedOutput()
-		if err != nil {
-			t.Fatalf("%s %q of release 8: %v, %s", name, args, err, out)
-		}
-		return string(out)
-	}
-	shell := filepath.Join(*releasedClients, "client.sh")
-	changes, _ := readLines(t, clientOf(t, a, shell, "watch", "service:"))
-	lines, _ := readLines(t, clientOf(t, a, "python3", filepath.Join(*releasedClients, "service.py"), "shop", "a:1"))
-	changes("added service:shop:a:1")
-	released(shell, "put", "config:color", "red")
-	lines(`config: {"config:color": "red"}`)
-	released(*releasedBinary, "put", "config:color", "blue", "--replicas=1", b.api)
-	if got := released(shell, "get", "config:color") + released(*releasedBinary, "get", "config:color", b.api); got != "blueblue" {
-		t.Errorf("client.sh and gossipd of release 8 read %q, want blue twice", got)
-	}
-	old.want("blue", "get", "config:color")
-	for _, args := range []string{"members", "status", "list", "export", "delete config:color"} {
-		released(*releasedBinary, append(strings.Fields(args), b.api)...)
-	}
-	py(`s.close() or tuple(next(feed))`, "('left', 'lobby', 'ann', 'away')")
 }

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,16 +11,18 @@ import (
 	"testing"
 )
 
-// TestMixedClients runs the command and the clients of release 9 or later against the current daemon, and the current
-// ones against the daemon of that release. See the check "gossipd_clients" in .ci/checks.sh.
+var releasedClients = flag.String("released-clients", "", "`directory` with the sample clients of -released")
+
+// TestMixedClients runs the command and the clients of -released against the current daemon, and the current
+// ones against the released daemon. See the check "gossipd_clients" in .ci/checks.sh.
 func TestMixedClients(t *testing.T) {
 	if *releasedBinary == "" || *releasedClients == "" {
 		t.Skip("requires -released and -released-clients")
 	}
 	t.Parallel()
 	current := os.Getenv("GOSSIPD_TEST_BINARY")
-	t.Run("old clients", func(t *testing.T) { useClients(t, current, *releasedBinary, *releasedClients) })
-	t.Run("old daemon", func(t *testing.T) { useClients(t, *releasedBinary, current, "clients") })
+	t.Run("released clients", func(t *testing.T) { useClients(t, current, *releasedBinary, *releasedClients) })
+	t.Run("released daemon", func(t *testing.T) { useClients(t, *releasedBinary, current, "clients") })
 }
 
 // useClients starts the executable daemon, and uses it through the executable cli and the clients in dir.
@@ -62,12 +65,6 @@ func useClients(t *testing.T, daemon, cli, dir string) {
 	changes("added service:shop:a:1")
 	py(`s.close() or next(feed).event`, "'left'")
 
-	source, err := os.ReadFile(filepath.Join(dir, "gossipd.py"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if strings.Contains(string(source), "class Follower") { // since release 10
-		py(`feed = a.follow(idle=0.05)`, "None")
-		py(`any(feed.settled for _ in feed), a.list_rooms().settled, feed.close() or list(feed)`, "(True, True, [])")
-	}
+	py(`feed = a.follow(idle=0.05)`, "None")
+	py(`any(feed.settled for _ in feed), a.list_rooms().settled, feed.close() or list(feed)`, "(True, True, [])")
 }

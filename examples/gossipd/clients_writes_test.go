@@ -65,12 +65,12 @@ func TestClientsWarnings(t *testing.T) {
 	a.want("gossipd: warning: ", "put", "limit:api:ann", "0/1h")
 }
 
-// TestClientsPollWithDelete runs the line from the upgrade step while a write is on its way from a node that joins later.
+// TestClientsPollWithDelete runs the line from the README while a write is on its way from a node that joins later.
 func TestClientsPollWithDelete(t *testing.T) {
 	t.Parallel()
 	const safeForm = "gossipd get reload >/dev/null 2>&1 && gossipd delete reload && ./reload"
-	if page, err := os.ReadFile("docs/upgrading.md"); !strings.Contains(string(page), safeForm) {
-		t.Fatalf("the upgrade steps lack %q: %v", safeForm, err)
+	if page, err := os.ReadFile("README.md"); !strings.Contains(string(page), safeForm) {
+		t.Fatalf("the README lacks %q: %v", safeForm, err)
 	}
 	addrs, dir := freeAddrs(t), t.TempDir()
 	poller := newProcess(t, "poller", "--cluster=poll", "--name=poller", "--listen="+addrs[0])

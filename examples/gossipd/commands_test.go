@@ -35,7 +35,7 @@ func TestCommands(t *testing.T) {
 		{args: "list nothing --json", want: "[]\n"},
 		{args: "list node:", want: "node:"},
 		{args: "explain color", want: "written by web-1, "},
-		{args: "status", want: "cluster   demo\n"},
+		{args: "status", want: "cluster      demo\n"},
 		{args: "__complete get c", want: "color\n:4\n"},
 		{args: "delete color"},
 		{args: "get color", err: "no such key: color"},
@@ -133,7 +133,7 @@ func TestPages(t *testing.T) {
 }
 
 // TestPutMissingFile passes @NAME to put when no such file exists. If NAME looks like a path, put must fail and
-// leave the key unchanged. Otherwise it stores the text literally, as older scripts expect.
+// leave the key unchanged. Otherwise it stores the text literally.
 func TestPutMissingFile(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -263,17 +262,5 @@ func TestMembersShowsDraining(t *testing.T) {
 	var all []api.Member
 	if err := json.Unmarshal([]byte(out), &all); err != nil || len(all) != 2 || all[0].Draining || !all[1].Draining {
 		t.Errorf("gossipd members --json prints %s, want only b to be draining", out)
-	}
-}
-
-// TestSafeCheckOfOldDaemon checks that --safe does not pass on a daemon that only reports that it is ready.
-func TestSafeCheckOfOldDaemon(t *testing.T) {
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Write([]byte(`{"ready": true}`))
-	}))
-	defer old.Close()
-	_, err := gossipd(t, old.Listener.Addr().String(), "", "check", "--safe", "--wait=1h")
-	if want := "too old"; !strings.Contains(errorText(err), want) {
-		t.Errorf("gossipd check --safe = %v, want %q", err, want)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,38 +13,30 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
-// TestWatchesBehindNginx runs the current and the released clients behind nginx with its default settings. Each
+// TestWatchesBehindNginx runs the clients behind nginx with its default settings. Each
 // must see a change after the watch has been idle for longer than the timeout of nginx, and print nothing in between,
 // not even an error. .ci/proxies sets up the environment.
 func TestWatchesBehindNginx(t *testing.T) {
-	p, proxy := startBehindNginx(t, "")
+	p, proxy := startBehindNginx(t)
 	p.want("", "put", "config:first", "1")
 
 	type client struct {
 		cmd          *exec.Cmd
 		start, after string // prefixes of the last line before the pause and of the first line after it
 	}
-	current := os.Getenv("GOSSIPD_TEST_BINARY")
-	release2 := filepath.Join(os.Getenv("GRAPEVINE_RELEASES"), "6246d848/examples/gossipd")
-	release3 := filepath.Join(os.Getenv("GRAPEVINE_RELEASES"), "0e286598/examples/gossipd")
 	var clients []client
 	add := func(start, after, name string, args ...string) {
 		// The shell merges errors into the output.
 		clients = append(clients, client{clientOf(t, proxy, "sh", append([]string{"-c", `exec "$@" 2>&1`, "sh", name}, args...)...), start, after})
 	}
-	for _, binary := range []string{current, release2 + "/gossipd", release3 + "/gossipd"} {
-		add("added config:first", "updated config:first = 2", binary, "watch", "config:")
-		add(`{"event":"added"`, `{"event":"updated"`, binary, "watch", "--json", "config:")
-		add("joined a", "joined b", binary, "members", "--watch")
-	}
-	for _, binary := range []string{current, release3 + "/gossipd"} {
-		add("added", "updated", binary, "watch", "config:", "--exec", "echo $GOSSIPD_EVENT")
-	}
-	for _, dir := range []string{".", release3} {
-		add("added config:first 1", "updated config:first 2", dir+"/clients/client.sh", "watch", "config:")
-		add(`config: {"config:first": "1"}`, `config: {"config:first": "2"}`, "python3", "-c",
-			"import sys; sys.dont_write_bytecode = True; sys.path.insert(0, sys.argv[1]); import service; service.show('config:')", dir+"/clients")
-	}
+	binary := os.Getenv("GOSSIPD_TEST_BINARY")
+	add("added config:first", "updated config:first = 2", binary, "watch", "config:")
+	add(`{"event":"added"`, `{"event":"updated"`, binary, "watch", "--json", "config:")
+	add("joined a", "joined b", binary, "members", "--watch")
+	add("added", "updated", binary, "watch", "config:", "--exec", "echo $GOSSIPD_EVENT")
+	add("added config:first 1", "updated config:first 2", "clients/client.sh", "watch", "config:")
+	add(`config: {"config:first": "1"}`, `config: {"config:first": "2"}`, "python3", "-c",
+		"import sys; sys.dont_write_bytecode = True; sys.path.insert(0, 'clients'); import service; service.show('config:')")
 	var outputs []func(string) string
 	for _, c := range clients {
 		lines, _ := readLines(t, c.cmd)
@@ -65,26 +56,21 @@ func TestWatchesBehindNginx(t *testing.T) {
 	}
 }
 
-// TestPositionsBehindNginx resumes watches from positions that exceed the limits of nginx and of release 4 on a URL.
+// TestPositionsBehindNginx resumes watches from positions that exceed the limits of nginx on a URL.
 func TestPositionsBehindNginx(t *testing.T) {
-	p, proxy := startBehindNginx(t, "")
+	p, proxy := startBehindNginx(t)
 	for _, senders := range []int{1, 200, 2000, events.MaxSenders} {
 		resumeFromLongPosition(t, p, proxy, senders)
 	}
-	// Release 4 takes a position only in the URL.
-	p, proxy = startBehindNginx(t, filepath.Join(os.Getenv("GRAPEVINE_RELEASES"), "de43424f/examples/gossipd/gossipd"))
-	resumeFromLongPosition(t, p, proxy, 100)
-	resumeFromLongPosition(t, p, p, 1000)
 }
 
-// startBehindNginx starts a node, and nginx with its default settings in front of its control API. The argument
-// binary is as in [process]. The commands of proxy go through nginx.
-func startBehindNginx(t *testing.T, binary string) (p, proxy *process) {
+// startBehindNginx starts a node, and nginx with its default settings in front of its control API. The commands
+// of proxy go through nginx.
+func startBehindNginx(t *testing.T) (p, proxy *process) {
 	port := sharedPort(t)
 	p = newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
 	p.api = "--api=" + hosts[0] + ":" + port
 	p.args[len(p.args)-1] = p.api
-	p.binary = binary
 	p.start()
 
 	dir, proxy := t.TempDir(), &process{t: t, api: "--api=" + hosts[1] + ":" + port}

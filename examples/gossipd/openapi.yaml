@@ -986,7 +986,7 @@ components:
         users: {type: integer}
         refused: {type: object, additionalProperties: {type: object, additionalProperties: {$ref: "#/components/schemas/Refusal"}}}
     Change:
-      description: The result of a write or deletion of one key. An older daemon returns no `revision`.
+      description: The result of a write or deletion of one key. It has no `revision` if the node has stopped meanwhile.
       type: object
       properties:
         stored: {type: boolean}
@@ -1206,7 +1206,7 @@ components:
     Status:
       description: The state of this node. Only the command `gossipd status --json` adds `verdict` and `paused`.
       type: object
-      required: [node_id, cluster, ready, partitioned, links, failures]
+      required: [node_id, cluster, ready, partitioned, links, failures, safe, lag]
       properties:
         node_id: {type: integer, format: uint64}
         node_id_str: {type: string}

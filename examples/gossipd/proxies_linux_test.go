@@ -5,9 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -179,31 +177,6 @@ func TestUndecidedBehindProxies(t *testing.T) {
 			if body, _ := io.ReadAll(resp.Body); file != traefikFile && strings.Contains(string(body), " --") {
 				t.Errorf("after the edit %q, a visitor gets advice about flags: %s", edit, body)
 			}
-		}
-	})
-}
-
-// TestReleasedBehindProxies runs the configurations of releases 9 and 10 against the current daemon.
-func TestReleasedBehindProxies(t *testing.T) {
-	forEachProxy(t, func(t *testing.T, file string) {
-		d := startDaemonsFor(t, file, 1, "--rate-limits=api=2/1h")[0]
-		app := httptest.NewServer(http.HandlerFunc(serveSite))
-		defer app.Close()
-		commits := []string{"68522288", "2e2fffae"}
-		if file == traefikFile {
-			commits = commits[1:] // release 9 has no such file
-		}
-		for i, commit := range commits {
-			text, err := exec.Command("git", "show", commit+":./proxies/"+file).CombinedOutput()
-			if err != nil {
-				t.Fatalf("git show: %v: %s", err, text)
-			}
-			proxy, _ := runProxy(t, file, strings.ReplaceAll(string(text), longTimeouts.pattern, longTimeouts.replacement), d, app)
-			claims := 0
-			wantStatuses(t, commit, func() *http.Response {
-				claims++
-				return ask(t, fmt.Sprint("127.0.11.", i+1), proxy, "GET /", fmt.Sprintf("X-Forwarded-For: 203.0.113.%d, except 127.0.0.0/8\r\n", claims))
-			}, 200, 200, 429)
 		}
 	})
 }

@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -22,20 +21,21 @@ import (
 
 var (
 	releasedBinary = flag.String("released", "", "`path` of a released gossipd that TestReleased runs instead of this one")
-	releaseNumber  = flag.Int("release", 0, "`number` of the release that -released was built from")
-	updateGolden   = flag.Bool("update", false, "add the facts of -released to the golden file of TestReleased")
+	updateGolden   = flag.Bool("update", false, "write the facts of -released to the golden file of TestReleased")
 )
 
-// goldenFile has a line for each step of TestReleased, followed by an indented line for each fact. A fact begins with the
-// number of the first release that has it.
+// goldenFile has a line for each step of TestReleased, followed by an indented line for each fact.
 const goldenFile = "testdata/released.golden"
 
-// TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,
-// media types, JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists those of
-// all releases. Additional facts are allowed and messages are not compared, so the file never has to change for a
-// compatible gossipd. To add the facts of a new release or of new steps, build the released commit and run
+// withdrawnFacts are the facts of the released gossipd whose removal the changelog lists. The golden file omits them.
+var withdrawnFacts = []string{"metric grapevine_infos_outdated_total counter"}
+
+// TestReleased pins what scripts rely on in the release that docs/upgrading.md promises to support: exit codes, HTTP status
+// codes, media types, JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists those
+// of the release. Additional facts are allowed and messages are not compared, so the file never has to change for a
+// compatible gossipd. To record another release or new steps, build the released commit and run
 //
-//	go test -run='^TestReleased$' -released=PATH -release=NUMBER -update
+//	go test -run='^TestReleased$' -released=PATH -update
 func TestReleased(t *testing.T) {
 	skipIfShort(t)
 	testenv.NeedUnix(t, "SIGHUP, whose effect the transcript records")
@@ -43,15 +43,12 @@ func TestReleased(t *testing.T) {
 	if *updateGolden && *releasedBinary == "" {
 		t.Fatal("-update requires -released: the golden file describes the released commit")
 	}
-	if *releasedBinary != "" && *releaseNumber < 3 {
-		t.Fatal("-released requires -release with the number of that release, which must be at least 3")
-	}
 	r := &recorder{t: t, facts: make(map[string][]string)}
 	addrs := freeAddrs(t)
 	store := "--store=" + filepath.Join(t.TempDir(), "store")
 	a := r.start("a", "--listen="+addrs[0], store, "--keep=config:", "--max-value=1KiB")
 	r.command(a, "", "check --wait=30s")
-	r.since(5, func() { r.command(a, "", "check --safe --wait=30s") }) // the status must not change during the next steps
+	r.command(a, "", "check --safe --wait=30s") // the status must not change during the next steps
 	r.keyCommands(a)
 	r.requests(a)
 
@@ -61,8 +58,8 @@ func TestReleased(t *testing.T) {
 	a.follow("members", "--watch")("joined b")
 	r.command(b, "", "explain config:color --json")
 	r.command(a, "", "members --json")
-	r.since(4, func() { r.eventsAndJoins(a, addrs[1]) })
-	r.since(5, func() { r.metadataAndSafety(a) })
+	r.eventsAndJoins(a, addrs[1])
+	r.metadataAndSafety(a)
 	r.command(a, "", "forget b")
 	r.command(a, "", "bar b stolen")
 	r.ended(b, "barred")
@@ -105,29 +102,18 @@ func TestReleased(t *testing.T) {
 	} {
 		r.command(a, "", args)
 	}
-	for _, name := range strings.Fields("run get list watch explain members status check put delete export import") {
+	for _, name := range strings.Fields(`run get list watch explain members status check put delete export import
+		event join leave forget bar unbar meta hold bootstrap`) {
 		r.command(a, "", name+" --help")
 	}
-	r.since(4, func() {
-		for _, name := range strings.Fields("event join leave forget bar unbar") {
-			r.command(a, "", name+" --help")
-		}
-	})
-	r.since(5, func() {
-		for _, name := range strings.Fields("meta hold bootstrap") {
-			r.command(a, "", name+" --help")
-		}
-	})
 
-	g := readGolden(t)
 	if *updateGolden {
-		g.add(r, *releaseNumber)
-		g.write(t)
+		r.writeGolden()
 	}
-	r.compare(g)
+	r.compare(readGolden(t))
 }
 
-// eventsAndJoins records the commands and routes that release 4 added. peer is the address of a member.
+// eventsAndJoins records the commands and routes for events and joins. peer is the address of a member.
 func (r *recorder) eventsAndJoins(p *process, peer string) {
 	for _, args := range []string{
 		"event deploy v1", "event deploy v2 --replicas=1", "event no:colons x", "event", "join",
@@ -144,7 +130,7 @@ func (r *recorder) eventsAndJoins(p *process, peer string) {
 	r.record(p, "POST /v1/join?address=PEER", fmt.Sprint("status ", resp.StatusCode)) // the address differs between runs
 }
 
-// metadataAndSafety records the commands and routes that release 5 added.
+// metadataAndSafety records the commands and routes for metadata, holds and the safe check.
 func (r *recorder) metadataAndSafety(p *process) {
 	for _, args := range []string{"check --safe", "bootstrap", "meta", "hold"} {
 		r.command(p, "", args)
@@ -209,18 +195,6 @@ type recorder struct {
 	t     *testing.T
 	steps []string            // in order
 	facts map[string][]string // by step
-}
-
-// since runs steps that need the given release or a later one.
-func (r *recorder) since(release int, steps func()) {
-	if isAtLeast(release) {
-		steps()
-	}
-}
-
-// isAtLeast reports whether the gossipd under test is the given release or a later one.
-func isAtLeast(release int) bool {
-	return *releasedBinary == "" || *releaseNumber >= release
 }
 
 func (r *recorder) record(p *process, step string, facts ...string) {
@@ -359,74 +333,51 @@ func metricFacts(text string) (facts []string) {
 	return facts
 }
 
-// compare reports each fact that the gossipd under test must have, and that its step did not yield.
-func (r *recorder) compare(g golden) {
-	for _, step := range slices.Sorted(maps.Keys(g)) {
-		for _, fact := range slices.Sorted(maps.Keys(g[step])) {
-			if release := g[step][fact]; isAtLeast(release) && !slices.Contains(r.facts[step], fact) {
-				r.t.Errorf("since release %d, %s\nwant %s\ngot  %s", release, step, fact, strings.Join(r.facts[step], "\n     "))
+// compare reports each fact in golden that its step did not yield.
+func (r *recorder) compare(golden map[string][]string) {
+	for _, step := range slices.Sorted(maps.Keys(golden)) {
+		for _, fact := range golden[step] {
+			if !slices.Contains(r.facts[step], fact) {
+				r.t.Errorf("%s\nwant %s\ngot  %s", step, fact, strings.Join(r.facts[step], "\n     "))
 			}
 		}
 	}
 	for _, step := range r.steps {
-		if len(g[step]) == 0 {
+		if len(golden[step]) == 0 {
 			r.t.Errorf("%s lacks the step %q: record it with -released and -update", goldenFile, step)
 		}
 	}
 }
 
-// A golden holds the first release that has each fact, by step and fact.
-type golden map[string]map[string]int
-
-func readGolden(t *testing.T) golden {
+// readGolden returns the facts in the golden file, by step.
+func readGolden(t *testing.T) map[string][]string {
 	text, err := os.ReadFile(goldenFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, step := make(golden), ""
+	golden, step := make(map[string][]string), ""
 	for line := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
-		line, isFact := strings.CutPrefix(line, "\t")
-		if !isFact {
+		if fact, isFact := strings.CutPrefix(line, "\t"); isFact {
+			golden[step] = append(golden[step], fact)
+		} else {
 			step = line
-			continue
-		}
-		number, fact, _ := strings.Cut(line, " ")
-		release, err := strconv.Atoi(number)
-		if err != nil {
-			t.Fatalf("%s: the fact %q does not begin with the number of a release", goldenFile, line)
-		}
-		g.addFact(step, fact, release)
-	}
-	return g
-}
-
-// add adds the facts of a release. It removes none, so that recording a release cannot hide that it breaks an earlier one.
-func (g golden) add(r *recorder, release int) {
-	for step, facts := range r.facts {
-		for _, fact := range facts {
-			g.addFact(step, fact, release)
 		}
 	}
+	return golden
 }
 
-func (g golden) addFact(step, fact string, release int) {
-	if g[step] == nil {
-		g[step] = make(map[string]int)
-	}
-	if first, ok := g[step][fact]; !ok || release < first {
-		g[step][fact] = release
-	}
-}
-
-func (g golden) write(t *testing.T) {
+// writeGolden replaces the golden file with the recorded facts.
+func (r *recorder) writeGolden() {
 	var text strings.Builder
-	for _, step := range slices.Sorted(maps.Keys(g)) {
+	for _, step := range slices.Sorted(maps.Keys(r.facts)) {
 		fmt.Fprintln(&text, step)
-		for _, fact := range slices.Sorted(maps.Keys(g[step])) {
-			fmt.Fprintf(&text, "\t%d %s\n", g[step][fact], fact)
+		for _, fact := range r.facts[step] {
+			if !slices.Contains(withdrawnFacts, fact) {
+				fmt.Fprintf(&text, "\t%s\n", fact)
+			}
 		}
 	}
 	if err := os.WriteFile(goldenFile, []byte(text.String()), 0o666); err != nil {
-		t.Fatal(err)
+		r.t.Fatal(err)
 	}
 }

@@ -86,9 +86,8 @@ func TestClusterThatIsNeverSafe(t *testing.T) {
 	a.want("2\n", "delete", "--all")
 }
 
-// TestExportByEarlierCommand checks that a command that does not know the safe check fails to export from a node
-// without the data. Such a command copies the response, and reports any error.
-func TestExportByEarlierCommand(t *testing.T) {
+// TestExportResponseIsCutOff checks that the command receives the keys of a node without the data, and then an error.
+func TestExportResponseIsCutOff(t *testing.T) {
 	t.Parallel()
 	addrs := freeAddrs(t)
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+addrs[0], "--seeds="+addrs[1])
@@ -97,21 +96,18 @@ func TestExportByEarlierCommand(t *testing.T) {
 	p.args[len(p.args)-1] = p.api
 	p.start()
 	p.want("", "put", "color", "red")
-	for _, agent := range []string{"gossipd", "Go-http-client/1.1"} {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+"/v1/backup", nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Host = "gossipd"
-		r.Header.Set("User-Agent", agent)
-		resp, err := (&http.Client{Timeout: time.Minute}).Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := io.ReadAll(resp.Body)
-		resp.Body.Close()
-		if err == nil || !strings.Contains(string(text), `"red"`) {
-			t.Errorf("%s receives %q, %v, want the key and an error", agent, text, err)
-		}
+	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+address+"/v1/backup", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Host = "gossipd"
+	r.Header.Set("User-Agent", "gossipd")
+	resp, err := (&http.Client{Timeout: time.Minute}).Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if text, err := io.ReadAll(resp.Body); err == nil || !strings.Contains(string(text), `"red"`) {
+		t.Errorf("the command receives %q, %v, want the key and an error", text, err)
 	}
 }

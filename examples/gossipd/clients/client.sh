@@ -40,9 +40,8 @@ foreach inputs as $e ({watch: 0, seen: {}}; # seen maps each key to the last wat
 	else .seen[$e.key] = .watch | .print = [$e] end;
 	.print[] | "\(.event) \(.key | key) \(.text // "" | text)")'
 
-# unsafe is a jq program that prints why a node may lack the cluster's data, or an empty line if it has the data. Old
-# daemons report only whether they are ready.
-unsafe='if .safe or (.safe == null and .ready) then "" else .safe_reason // .reason // "not ready" end'
+# unsafe is a jq program that prints why a node may lack the cluster's data, or an empty line if it has the data.
+unsafe='if .safe then "" else .safe_reason // "not safe" end'
 
 case ${1-} in
 put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" "${write[@]}" "$3" >/dev/null ;;

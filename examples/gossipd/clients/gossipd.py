@@ -78,7 +78,7 @@ class Unavailable(Error):
 
 
 class TooOld(Error):
-    """The daemon is of a release that lacks the feature."""
+    """The daemon does not know the route or a parameter, or a revision is empty."""
 
 
 class Decision(NamedTuple):
@@ -155,7 +155,7 @@ class Client:
 
         With a ttl of None or 0, the key never expires. A warning, as about a rate limit that has no effect, is logged.
 
-        Returns the revision for get, which is "" if the daemon is too old. If the daemon has too few peers for replicas, as
+        Returns the revision for get, which is "" if the daemon is stopping. If the daemon has too few peers for replicas, as
         just after its start, the call raises Unavailable immediately, with the revision.
         """
         if not isinstance(value, (str, bytes)):
@@ -187,15 +187,13 @@ class Client:
         """Is like get, for a value that is not UTF-8."""
         if revision == "":
             raise TooOld("the revision is empty: pass None to read without one. "
-                         "If put or delete has returned it, that daemon is too old for revisions")
+                         "If put or delete has returned it, that daemon was stopping")
 
         def attempt(left):
             wait = _duration(min(left, _SILENCE)) if revision else None
             return self._call("GET", "/v1/info", None, (200, 404), left + 1, key=key, revision=revision, timeout=wait)
 
         response = self._retry(attempt)
-        if revision and response.body.get("revision") != revision:
-            raise TooOld("gossipd is too old to wait for a revision", response.status)
         return base64.b64decode(response.body["raw_bytes"] or "") if response.status == 200 else None
 
     def wait_until_safe(self) -> None:
@@ -203,8 +201,8 @@ class Client:
 
         def attempt(left):
             status = self._call("GET", "/v1/status", None, (200,), left).body
-            if not status.get("safe", status["ready"]):
-                raise Unavailable(f"gossipd is not safe: {status.get('safe_reason', status.get('reason'))}")
+            if not status["safe"]:
+                raise Unavailable(f"gossipd is not safe: {status['safe_reason']}")
 
         self._retry(attempt)
 
@@ -255,8 +253,7 @@ class Client:
         With idle, it also yields None after that many seconds without a change, even while the daemon is down. A handler
         can then write to its browser, and so notice that the browser has gone.
 
-        After a restart of the daemon, it yields only what has changed in the meantime. It raises TooOld if the daemon has
-        no rooms, which can also happen after a rollback.
+        After a restart of the daemon, it yields only what has changed in the meantime.
         """
         if idle is not None and not 0 < idle < threading.TIMEOUT_MAX:
             raise ValueError(f"invalid idle {idle!r}: pass a positive number of seconds, or None")

@@ -38,9 +38,9 @@ def wait_until_safe():
     reported = None
     while True:
         status = json.load(call("GET", "/v1/status", wait="10s"))
-        if status.get("safe", status["ready"]):  # old daemons do not report "safe"
+        if status["safe"]:
             return
-        reason = status.get("safe_reason", status.get("reason"))
+        reason = status["safe_reason"]
         if reason != reported:
             reported = reason
             print("waiting for gossipd:", reason, file=sys.stderr)

@@ -50,7 +50,7 @@ func TestParseRateErrors(t *testing.T) {
 	}
 }
 
-// FuzzParseRate checks that an accepted rate is in range, and that each rate of release 9 keeps its meaning.
+// FuzzParseRate checks that an accepted rate is in range, and that a plain COUNT/DURATION has its obvious meaning.
 func FuzzParseRate(f *testing.F) {
 	for _, text := range []string{"+0100/+1h", "1/1 0s", "1/5000m s", "1/.5w1d", "1/2000000µs", "1/2000000μs", "\u20031/ 1h30m\r\n", "1r/min"} {
 		f.Add(text)

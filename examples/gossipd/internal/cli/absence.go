@@ -12,10 +12,10 @@ import (
 // This file decides what it means that a node does not have a key, and explains it to the user.
 
 // whyNotSafe returns the reason why the node with the status s may not have received the cluster's data, or "" if it
-// has. A daemon that is too old for the safe check can only report whether it is ready.
+// has.
 func whyNotSafe(s api.Status) string {
 	switch {
-	case s.Safe != nil && !*s.Safe:
+	case !s.Safe:
 		return "this node is not safe: " + s.SafeReason
 	case !s.Ready:
 		return "this node is not ready: " + s.Reason

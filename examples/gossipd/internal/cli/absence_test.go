@@ -7,16 +7,16 @@ import (
 	"testing"
 )
 
-// TestExportFromEarlierDaemon exports from daemons that send a backup whatever their state is.
-func TestExportFromEarlierDaemon(t *testing.T) {
+// TestExportChecksStatus checks that the status of the daemon decides whether a complete response counts as a success.
+func TestExportChecksStatus(t *testing.T) {
 	const backup = `{"key":"k","text":"v"}` + "\n" + `{"infos":1}` + "\n"
 	for _, c := range []struct {
 		name, status string
 		err          string // expected in the error; empty if the export succeeds
 		isSlow       bool
 	}{
-		{name: "no safe check", status: `{"ready":true}`},
-		{name: "not ready", status: `{"ready":false,"reason":"alone"}`, err: "not ready: alone"},
+		{name: "safe", status: `{"ready":true,"safe":true}`},
+		{name: "not ready", status: `{"ready":false,"reason":"alone","safe":false,"safe_reason":"alone"}`, err: "not safe: alone"},
 		{name: "draining", status: `{"ready":true,"safe":false,"safe_reason":"it is draining"}`},
 		{name: "leaving", status: `{"ready":true,"safe":false,"safe_reason":"the node is leaving"}`},
 		{name: "oversized keys", status: `{"ready":true,"safe":false,"safe_reason":"too large","withheld":1}`},

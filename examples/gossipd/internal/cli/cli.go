@@ -38,7 +38,7 @@ func Main(version string) int {
 	switch {
 	case errors.Is(err, api.ErrNotFound): // the message has the user's key, without quotes
 		fmt.Fprintln(stderr, "gossipd:", err)
-	case err != nil: // an older daemon passes the library's words on
+	case err != nil: // the errors of "gossipd run" may name settings of the library
 		fmt.Fprintln(stderr, "gossipd:", advice.Translate(err.Error()))
 	}
 	stderr.Close()

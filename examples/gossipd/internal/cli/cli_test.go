@@ -82,60 +82,34 @@ func TestTruncatedResponse(t *testing.T) {
 	}
 }
 
-// TestOlderDaemon checks that put detects a running daemon that predates --stored, --default and --replicas, as
-// happens when the binary is upgraded but the daemon has not been restarted.
-func TestOlderDaemon(t *testing.T) {
-	api := "unix:" + filepath.Join(testenv.SocketDir(t), "api")
-	l, err := transport.Listen(api)
-	if err != nil {
-		t.Fatal(err)
-	}
-	mux := http.NewServeMux()
-	mux.HandleFunc("PUT /v1/info", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}\n") })
-	mux.HandleFunc("GET /", http.NotFound) // other methods get status 405, as they do from the status page
-	server := &httptest.Server{Listener: l, Config: &http.Server{Handler: mux}}
-	server.Start()
-	defer server.Close()
-	if _, err := gossipd(t, api, "", "put", "color", "red"); err != nil {
-		t.Errorf("gossipd put = %v, want nil", err)
-	}
-	for _, option := range []string{"--stored", "--default", "--repair", "--replicas=1"} {
-		if _, err := gossipd(t, api, "", "put", option, "color", "red"); !errors.Is(err, errOldDaemon) {
-			t.Errorf("gossipd put %s = %v, want errOldDaemon", option, err)
+// TestWatchSavesProgress watches a quiet topic.
+func TestWatchSavesProgress(t *testing.T) {
+	address := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		io.WriteString(w, `{"event":"started","position":"first"}`)
+		if r.FormValue("progress") == "true" {
+			io.WriteString(w, `{"event":"progress","position":"fresh"}`)
 		}
-	}
-	for _, args := range []string{"hold --reconnect color red", "meta", "meta --set=red"} {
-		if _, err := gossipd(t, api, "", strings.Fields(args)...); !errors.Is(err, errOldDaemon) {
-			t.Errorf("gossipd %s = %v, want errOldDaemon", args, err)
-		}
+	})
+	file := filepath.Join(t.TempDir(), "position")
+	out, err := gossipd(t, address, "", "watch", "--topic=t", "--json", "--position-file="+file)
+	if saved, _ := os.ReadFile(file); out != "" || !errors.Is(err, errStopped) || string(saved) != "fresh\n" {
+		t.Errorf("the watch prints %q, returns %v and saves %q, want nothing, errStopped and the fresh position", out, err, saved)
 	}
 }
 
-// TestWatchSavesProgress watches a quiet topic on a current daemon, and on an older one that runs with --strict.
-func TestWatchSavesProgress(t *testing.T) {
-	for isOld, want := range map[bool]string{false: "fresh\n", true: "first\n"} {
-		dir := testenv.SocketDir(t)
-		api, file := "unix:"+filepath.Join(dir, "api"), filepath.Join(dir, "position")
-		l, err := transport.Listen(api)
-		if err != nil {
-			t.Fatal(err)
+// TestUnknownRoute checks the error for a daemon that lacks a route, as when the binary is upgraded but the daemon has
+// not been restarted.
+func TestUnknownRoute(t *testing.T) {
+	address := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		status := http.StatusMethodNotAllowed
+		if r.Method == http.MethodGet {
+			status = http.StatusNotFound
 		}
-		server := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if isOld && r.URL.Query().Has("progress") {
-				http.Error(w, "unknown parameter", http.StatusBadRequest)
-				return
-			}
-			io.WriteString(w, `{"event":"started","position":"first"}`)
-			if r.FormValue("progress") == "true" {
-				io.WriteString(w, `{"event":"progress","position":"fresh"}`)
-			}
-		})}}
-		server.Start()
-		defer server.Close()
-		out, err := gossipd(t, api, "", "watch", "--topic=t", "--json", "--position-file="+file)
-		if saved, _ := os.ReadFile(file); out != "" || !errors.Is(err, errStopped) || string(saved) != want {
-			t.Errorf("with an older daemon: %t, the watch prints %q, returns %v and saves %q, want nothing, errStopped and %q",
-				isOld, out, err, saved, want)
+		respond(status, "application/json", `{"error":"no route"}`)(w, r)
+	})
+	for _, args := range []string{"put --repair color red", "hold --reconnect color red", "meta", "meta --set=red"} {
+		if _, err := gossipd(t, address, "", strings.Fields(args)...); !errors.Is(err, errNoRoute) {
+			t.Errorf("gossipd %s = %v, want errNoRoute", args, err)
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestHeadersOfWrites(t *testing.T) {
 			t.Errorf("%s %s lacks the header %s", r.Method, r.URL, api.HeaderDropIfClosed)
 		}
 		w.Header()[api.HeaderWarning] = []string{"first", "second"}
-		io.WriteString(w, `{"ready":true}`)
+		io.WriteString(w, `{"ready":true,"safe":true}`)
 	})
 	for _, args := range []string{
 		"put k v", "put --default k v", "put --repair k v", "delete k", "import", "event t v", "meta --set v", "bar n why", "unbar n",

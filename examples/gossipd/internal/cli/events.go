@@ -93,14 +93,14 @@ func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) (err error) {
 		position = e.Position
 		return cmp.Or(save(position), cmd.Context().Err())
 	}
+	if query.Get("positions") == "true" {
+		query.Set("progress", "true") // keeps the position fresh while the topic is quiet
+	}
 	for first := true; ; first = false {
-		err := withProgress(query, func() error {
-			resp, err := c.subscribe(cmd.Context(), query, position)
-			if err != nil {
-				return err
-			}
-			return decodeAll(resp, each)
-		})
+		resp, err := c.subscribe(cmd.Context(), query, position)
+		if err == nil {
+			err = decodeAll(resp, each)
+		}
 		switch {
 		case !w.reconnect:
 			return endOfStream(cmd, err)
@@ -119,7 +119,7 @@ func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) (err error) {
 const maxQueryPosition = 1 << 10
 
 // subscribe starts a watch of events after position, which may be empty. It sends a long position as the body of the
-// request, unless the daemon is too old for that. The caller must close the response body.
+// request, unless a proxy refuses that. The caller must close the response body.
 func (c *client) subscribe(ctx context.Context, query url.Values, position string) (*http.Response, error) {
 	get := func() (*http.Response, error) {
 		query := maps.Clone(query)
@@ -133,31 +133,10 @@ func (c *client) subscribe(ctx context.Context, query url.Values, position strin
 	}
 	resp, err := c.call(ctx, http.MethodPost, "/v1/watch-events", query, strings.NewReader(position))
 	var refusal responseError
-	switch {
-	case errors.Is(err, errOldDaemon), errors.As(err, &refusal) && refusal.isProxy: // a proxy may allow only GET
+	if errors.Is(err, errNoRoute) || errors.As(err, &refusal) && refusal.isProxy { // a proxy may allow only GET
 		return get()
-	case errors.Is(err, errNoResponse):
-		// An older daemon closes the connection without reading the body, so its response can get lost. If the daemon
-		// is down instead, a proxy's refusal of the long URL must not hide that, or the watch would stop reconnecting.
-		if resp, getErr := get(); !errors.As(getErr, &refusal) || !refusal.isProxy {
-			return resp, getErr
-		}
 	}
 	return resp, err
-}
-
-// withProgress calls watch, which must send query. If query asks for positions, withProgress also asks for progress
-// lines. An older daemon with --strict rejects that parameter, so a rejected request is repeated without it.
-func withProgress(query url.Values, watch func() error) error {
-	if query.Get("positions") == "true" {
-		query.Set("progress", "true")
-		err := watch()
-		query.Del("progress")
-		if refusal := (responseError{}); !errors.As(err, &refusal) || refusal.status != http.StatusBadRequest {
-			return err
-		}
-	}
-	return watch()
 }
 
 // handleEvent prints e, or runs the command for it if there is one. If it returns an error, e has not been handled.

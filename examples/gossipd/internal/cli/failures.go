@@ -29,14 +29,8 @@ func daemonFailure(resp *http.Response, text []byte) (f api.Failure, ok bool) {
 	case resp.StatusCode == http.StatusBadGateway, resp.StatusCode == http.StatusGatewayTimeout,
 		resp.StatusCode == http.StatusServiceUnavailable && path == "/v1/status":
 		return f, false // gossipd sends no other such response
-	case isJSON:
-		return f, true
-	case resp.StatusCode == http.StatusServiceUnavailable && (strings.HasPrefix(path, "/v1/watch") || path == "/v1/hold"):
-		return f, false
 	}
-	// Older daemons send errors as plain text, with the headers of http.Error.
-	return api.Failure{Error: strings.TrimSpace(string(text))},
-		strings.HasPrefix(resp.Header.Get("Content-Type"), "text/plain") && resp.Header.Get("X-Content-Type-Options") == "nosniff"
+	return f, isJSON
 }
 
 // proxyError returns the error for the response resp from the proxy at the address target. The argument text is the
@@ -54,8 +48,7 @@ func proxyError(target string, resp *http.Response, text []byte) error {
 	case status == http.StatusRequestEntityTooLarge:
 		advice = "raise the proxy's limit on a request's body, which is client_max_body_size in nginx"
 	case status == http.StatusRequestURITooLong, status == http.StatusRequestHeaderFieldsTooLarge:
-		advice = "upgrade the running gossipd, or raise the proxy's limit on a request's headers, " +
-			"which is large_client_header_buffers in nginx"
+		advice = "raise the proxy's limit on a request's headers, which is large_client_header_buffers in nginx"
 	}
 	return responseError{
 		api.Failure{Error: fmt.Sprintf("the server at %s refused the request with status %s: %s", target, answer, advice)},

@@ -98,9 +98,6 @@ func TestRefusals(t *testing.T) {
 		{respond(413, "text/html", "<html>\n</html>"), "put k v", "client_max_body_size"},
 		{respond(403, "text/plain", "denied\x1b[2J"), "put k v", `("denied\x1b[2J")`},
 		{respond(503, "application/json", `{"error":"limit reached"}`), "put k v", "limit reached"},
-		{func(w http.ResponseWriter, _ *http.Request) {
-			http.Error(w, "older daemon", http.StatusServiceUnavailable)
-		}, "put k v", "older daemon"},
 	} {
 		_, err := gossipd(t, serve(t, c.handler), "", strings.Fields(c.args)...)
 		if text := errorText(err); !strings.Contains(text, c.want) || strings.Contains(text, "<html>") ||

@@ -31,7 +31,7 @@ newline, one is added.
 
 A write takes a moment to reach other nodes. To read it there, pass the output of "put --print-revision" or
 "delete --print-revision" as --revision. The command then waits until this node has that change or a later one. It
-fails if the change does not arrive within --timeout, or if the daemon is too old to wait.`,
+fails if the change does not arrive within --timeout.`,
 		Example: `  color=$(gossipd get color)
   gossipd get logo >logo.png
   gossipd get color --api unix:b.sock --revision "$(gossipd put color red --print-revision)"`,
@@ -46,9 +46,6 @@ fails if the change does not arrive within --timeout, or if the daemon is too ol
 				return errors.New("--timeout requires --revision")
 			}
 			return getJSON(cmd.Context(), c, "/v1/info", query, func(i api.Info) error {
-				if err := checkEcho(query, i.Revision); err != nil {
-					return err
-				}
 				return output(cmd, c, i, func(w io.Writer, i api.Info) {
 					w.Write(i.RawBytes)
 					if isTerminal(cmd.OutOrStdout()) && !bytes.HasSuffix(i.RawBytes, []byte("\n")) {
@@ -216,8 +213,7 @@ func valueOf(cmd *cobra.Command, arg string) (io.ReadCloser, error) {
 		return nil, fmt.Errorf("%w: nothing was written. To store this text literally, pipe it to \"%s %s -\"",
 			err, cmd.CommandPath(), usage)
 	}
-	// Earlier releases had no @FILE syntax, so existing scripts may pass literal values such as @daily. If there is
-	// no such file, store the argument itself.
+	// A value such as @daily is meant literally. If there is no such file, store the argument itself.
 	if errors.Is(err, fs.ErrNotExist) {
 		cmd.PrintErrf("File %s does not exist; storing the literal value %s\n", api.Printable(path), api.Printable(arg))
 		return io.NopCloser(strings.NewReader(arg)), nil

@@ -14,7 +14,6 @@ func TestLag(t *testing.T) {
 	const (
 		stalled = `{"ready":true,"lag":{"seconds":70,"writes":12,"peer":"a","stalled":true}}`
 		healthy = `{"ready":true,"lag":{}}`
-		old     = `{"ready":true}`
 	)
 	for _, c := range []struct{ status, args, out, err string }{
 		{stalled, "check", "ready", ""},
@@ -24,8 +23,6 @@ func TestLag(t *testing.T) {
 		{stalled, "status", "at least 12 writes for 1m10s", ""},
 		{healthy, "check --max-lag 0", "ready", ""},
 		{healthy, "check --max-lag -1s", "", "must not be negative"},
-		{old, "check", "ready", ""},
-		{old, "check --max-lag 1m", "", "too old to report lag"},
 		{`{"lag":{"writes":300}}`, "status", "at least 300 writes, catching up", ""},
 		{`{"lag":{"seconds":9}}`, "status", "an unknown number of writes for 9s", ""},
 		{`{"ready":true,"lag":{},"withheld":2}`, "check", "ready", ""},
@@ -53,11 +50,11 @@ func TestWithheldKeys(t *testing.T) {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch r.URL.Path {
 			case "/v1/status":
-				fmt.Fprintf(w, `{"ready":true,"withheld":%d}`, withheld)
+				fmt.Fprintf(w, `{"ready":true,"safe":true,"withheld":%d}`, withheld)
 			case "/v1/backup":
 				io.WriteString(w, backup)
 			default:
-				http.NotFound(w, r)
+				respond(http.StatusNotFound, "application/json", `{"error":"no such key: big"}`)(w, r)
 			}
 		}))
 		defer server.Close()

@@ -115,15 +115,11 @@ balancer, because a burst of writes can put all nodes behind at the same time.`,
 			}
 			var problem error
 			switch {
-			case safe && s.Safe == nil:
-				problem = errors.New("the daemon is too old for this check: upgrade it, or omit --safe")
-			case safe && !*s.Safe:
+			case safe && !s.Safe:
 				problem = errors.New("not safe: " + s.SafeReason)
 			case !s.Ready:
 				problem = errors.New("not ready: " + s.Reason)
 			case !cmd.Flags().Changed("max-lag"):
-			case s.Lag == nil:
-				problem = errors.New("the daemon is too old to report lag: upgrade it, or omit --max-lag")
 			case s.Lag.Seconds > maxLag.Seconds():
 				problem = fmt.Errorf("behind by %v", s.Lag)
 			case s.Withheld > 0:

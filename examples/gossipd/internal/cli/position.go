@@ -22,7 +22,7 @@ type positionFile struct {
 	// received a position yet leaves a file with only a line break.
 	position string
 
-	// isLost reports that the file was empty. Released versions did not sync it, so a power failure could empty it.
+	// isLost reports that the file was empty. A watch never leaves it so, which means that the position has been lost.
 	isLost bool
 
 	pending chan string   // the latest position that saveLater has accepted, until its write begins

@@ -116,28 +116,23 @@ func TestSaveLater(t *testing.T) {
 	}
 }
 
-// TestLongPosition checks how a position that exceeds a proxy's limit on URLs reaches each kind of daemon.
+// TestLongPosition checks how a position that exceeds a proxy's limit on URLs reaches the daemon.
 func TestLongPosition(t *testing.T) {
 	position := strings.Repeat("p", 10_000)
 	echo := func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, `{"position":"%s%s"}`, body, r.FormValue("from"))
 	}
-	tooLong, old := respond(414, "text/html", "<html></html>"), respond(405, "application/json", `{"error":"no route"}`)
+	tooLong := respond(414, "text/html", "<html></html>")
 	for _, c := range []struct {
 		name      string
 		post, get http.HandlerFunc
 		err       string
 	}{
 		{"behind a proxy", echo, tooLong, ""},
-		{"released daemon", old, echo, ""},
-		{"released daemon that resets the connection", func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, echo, ""},
-		{"released daemon whose response is cut off", func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Content-Length", "1000")
-			old(w, r)
-		}, echo, ""},
+		{"proxy that does not know POST", respond(405, "text/html", ""), echo, ""},
 		{"proxy that allows only GET", respond(403, "text/html", ""), echo, ""},
-		{"released daemon behind a proxy", old, tooLong, "large_client_header_buffers"},
+		{"proxy that allows only short GET requests", respond(403, "text/html", ""), tooLong, "large_client_header_buffers"},
 		{"stopped daemon behind a proxy", outages["HTML"], tooLong, errNoResponse.Error()},
 	} {
 		address := serve(t, func(w http.ResponseWriter, r *http.Request) {

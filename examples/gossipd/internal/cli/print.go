@@ -116,7 +116,7 @@ func printStatus(w io.Writer, s api.Status) {
 		ready = "no: " + reason
 	}
 	rows := [][]string{{"node", nodeLabel(s.NodeID, s.Name)}, {"cluster", api.Printable(s.Cluster)},
-		{"version", cmp.Or(s.Version, "unknown (the daemon is older than this client)")}, {"ready", ready}}
+		{"version", s.Version}, {"ready", ready}}
 	if s.SafeReason != "" && s.SafeReason != s.Reason {
 		rows = append(rows, []string{"safe", "no: " + s.SafeReason})
 	}
@@ -134,9 +134,7 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.DialOnly {
 		rows = append(rows, []string{"role", "dial-only"})
 	}
-	if s.Encryption != "" {
-		rows = append(rows, []string{"encryption", s.Encryption})
-	}
+	rows = append(rows, []string{"encryption", s.Encryption})
 	if s.AllowPlaintext {
 		rows = append(rows, []string{"plaintext", fmt.Sprintf("allowed by --allow-plaintext; links in plaintext: %d", len(s.PlaintextLinks))})
 	}
@@ -149,7 +147,7 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.AddressError != "" && !s.Paused {
 		rows = append(rows, []string{"reachable", "no: " + s.AddressError})
 	}
-	if s.Lag != nil && *s.Lag != (api.Lag{}) {
+	if s.Lag != (api.Lag{}) {
 		rows = append(rows, []string{"behind by", s.Lag.String()})
 	}
 	if s.Withheld > 0 {

@@ -3,12 +3,9 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"net/url"
 
 	"github.com/spf13/cobra"
 )
-
-var errRevisionIgnored = fmt.Errorf("%w. It did not wait for the revision", errOldDaemon)
 
 // A missingKeyError reports that the daemon does not have a key.
 type missingKeyError struct {
@@ -17,15 +14,6 @@ type missingKeyError struct {
 }
 
 func (e missingKeyError) Unwrap() error { return e.error }
-
-// checkEcho returns an error if query asks for a revision, and the response has not echoed it. An older daemon ignores
-// the parameter, so its response may be stale.
-func checkEcho(query url.Values, echo string) error {
-	if query.Has("revision") && (echo == "" || echo != query.Get("revision")) {
-		return errRevisionIgnored
-	}
-	return nil
-}
 
 // addPrintRevision registers the flag --print-revision with cmd.
 func addPrintRevision(cmd *cobra.Command, isSet *bool) {
@@ -48,7 +36,7 @@ func printRevision(cmd *cobra.Command, revision string, err error) error {
 			return err
 		}
 	case err == nil, isMissing:
-		return fmt.Errorf("%w. It accepted the request, but returned no revision", errOldDaemon)
+		return fmt.Errorf("%w. It accepted the request, but returned no revision", errStopped)
 	}
 	return err
 }

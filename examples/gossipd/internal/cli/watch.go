@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -97,13 +96,12 @@ with the watch, the next watch gets the event again. An empty position file yiel
 
 // exec runs the --exec command for one change and waits for it to exit.
 func (c *client) exec(cmd *cobra.Command, command string, i api.Info) error {
-	changed := cmp.Or(i.Time, i.Written) // older daemons do not set Time
 	key, line := i.Key, keyLine(i.Key)
 	if strings.Contains(key, "\x00") { // the command could not start with NUL in its environment
 		key = line
 	}
 	return c.shell(cmd, command, i, i.RawBytes, "GOSSIPD_KEY="+key, "GOSSIPD_KEY_LINE="+line,
-		"GOSSIPD_EVENT="+i.Event, "GOSSIPD_TIME="+changed.Format(time.RFC3339Nano))
+		"GOSSIPD_EVENT="+i.Event, "GOSSIPD_TIME="+i.Time.Format(time.RFC3339Nano))
 }
 
 // errNotHandled means that the --exec command did not get the chance to handle an event, as opposed to failing.

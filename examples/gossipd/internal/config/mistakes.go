@@ -29,7 +29,7 @@ const (
 )
 
 // A mistake is a setting that is valid, but almost certainly not what the user meant. It is a warning, because
-// released versions accept it.
+// the daemon can run with it.
 type mistake struct {
 	doubt
 	stopsWrites bool // no write can succeed, so --strict makes this mistake an error

@@ -8,7 +8,7 @@ import (
 )
 
 // A doubt is a setting that is valid, but looks like the result of a template or script that lacked a variable. It is
-// a warning by default, because released versions accept it, and an error with --strict.
+// a warning by default, because the value may be intended, and an error with --strict.
 type doubt struct {
 	setting string // where the setting was made: "--name", or "gossipd.yaml:3: name"
 	problem string // what is wrong, and what to do about it

@@ -42,8 +42,8 @@ const (
 // a restored copy would show a user as online who has no connection.
 //
 // If the node may not have the cluster's data, export fails. The command "gossipd export" still gets the keys that the
-// node has, because they may be all that is left. Its response is cut off after the trailer, so that the commands of
-// earlier releases fail too.
+// node has, because they may be all that is left. Its response is cut off after the trailer, which tells the command that
+// keys may be missing.
 func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	prefix := r.FormValue("prefix")
 	if reserved(prefix) {
@@ -54,7 +54,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	if unsafe == nil {
 		unsafe = s.requireKeysOrSafe(prefix)
 	}
-	if isCommand := r.UserAgent() == api.UserAgent || isOldClient(r); unsafe != nil && !isCommand {
+	if isCommand := r.UserAgent() == api.UserAgent; unsafe != nil && !isCommand {
 		writeError(w, r, unsafe.Error(), statusCode(unsafe))
 		return
 	}

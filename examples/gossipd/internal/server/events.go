@@ -96,7 +96,7 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 		}
 	}
 	var send func(api.Event) bool // set when the iteration begins
-	if withProgress {             // only on request, because existing clients may take any line but a gap for an event
+	if withProgress {             // only on request, because a client may take any line but a gap for an event
 		opts.Progress = func(p events.Position) {
 			if !send(api.Event{Event: api.Progress, Topic: topic, Position: p.String()}) {
 				clientOf(r).cancel() // ends the subscription, so that send is not called again

@@ -53,8 +53,8 @@ func TestLag(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, want := shown.(api.Status), api.Lag{Seconds: 10, Writes: 12, Peer: "2", Stalled: true}
-		if *got.Lag != want || !got.Ready || notReady(g) != "" {
-			t.Errorf("Lag = %#v, Ready = %v, notReady = %q, want %#v and a ready node", *got.Lag, got.Ready, notReady(g), want)
+		if got.Lag != want || !got.Ready || notReady(g) != "" {
+			t.Errorf("Lag = %#v, Ready = %v, notReady = %q, want %#v and a ready node", got.Lag, got.Ready, notReady(g), want)
 		}
 	})
 }

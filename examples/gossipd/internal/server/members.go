@@ -140,7 +140,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 		NodeID: uint64(st.NodeID), NodeIDStr: uint64(st.NodeID), Name: s.Node.NodeName(st.NodeID),
 		Cluster: st.ClusterID, Version: s.Version, Zone: st.Zone, DialOnly: s.Config.DialOnly, Encryption: s.Encryption,
 		Ready: st.CaughtUp, Partitioned: st.Partitioned, Links: []string{}, Failures: []string{},
-		Lag: &api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld, Holds: s.holds.count(),
+		Lag: api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld, Holds: s.holds.count(),
 	}
 	shown.Usage = s.usage(st)
 	shown.Sessions, shown.SessionUsers = s.rooms.Count()
@@ -187,7 +187,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 		shown.Reason = reasonBehind
 	}
 	shown.SafeReason = notSafe(s.Node, true)
-	shown.Safe = new(shown.SafeReason == "")
+	shown.Safe = shown.SafeReason == ""
 	return shown, nil
 }
 

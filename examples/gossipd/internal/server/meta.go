@@ -58,7 +58,7 @@ func (s *Server) initialMeta(ctx context.Context) ([]byte, error) {
 	case err != nil && !errors.Is(err, storage.ErrDamaged):
 		return nil, fmt.Errorf("load the metadata: %w: check the disk", err)
 	case err != nil || json.Unmarshal(data, &stored) != nil || stored.Version != metaVersion:
-		slog.Warn("ignored the stored metadata, which is damaged or from a later release; set it again with \"gossipd meta --set\"")
+		slog.Warn("ignored the stored metadata, which is damaged or has an unknown format; set it again with \"gossipd meta --set\"")
 		return s.Meta, nil
 	case bytes.Equal(stored.Configured, s.Meta) && len(stored.Current) <= MaxMeta(s.Config.Limits.Value):
 		slog.Info("restored the metadata that was set with \"gossipd meta --set\"", "bytes", len(stored.Current))

@@ -34,7 +34,7 @@ func reserved(key string) bool {
 	switch kind {
 	case gossip.KeyNodeIDPrefix, gossip.KeySuspectPrefix, gossip.KeyBarredPrefix, "duplicate",
 		gossip.KeyClusterID, gossip.KeySentinel, gossip.KeySystemConfig,
-		"network-uptime": // nodes of earlier releases still write this key
+		"network-uptime": // no node writes it, but a store may hold it
 		return true
 	}
 	return events.IsKey(key)

@@ -18,8 +18,8 @@ const repairTimeout = 45 * time.Second
 var errNotRepaired = errors.New("check \"gossipd status\" on the members, and repeat the repair, if necessary with a longer --timeout")
 
 // repair sets a key and gives it the current time, even if its timestamp is in the future; see
-// [gossip.WriteOptions.Repair]. It has a route of its own, because an older daemon would ignore a new parameter of put,
-// and report a plain write as a success.
+// [gossip.WriteOptions.Repair]. It has a route of its own, because an unknown parameter of put is only a warning, so a
+// misspelled one would report a plain write as a success.
 func (s *Server) repair(r *http.Request, key string, want acks) error {
 	query := r.URL.Query()
 	ttl, err := api.DurationParam(query, "ttl")
@@ -36,9 +36,8 @@ func (s *Server) repair(r *http.Request, key string, want acks) error {
 	}
 	warn(r.Context(), s.limiters.CheckLimit(key, value))
 	timeout = max(minTimeout, cmp.Or(want.timeout, timeout, repairTimeout))
-	pause := 5 * cmp.Or(s.Config.Timers.Ping, time.Second) // for members of an earlier release
 	// A client that disconnects must not leave the key deleted. Put still returns when the node stops.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), max(timeout, timeout+pause)) // the sum may overflow
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)
 	defer cancel()
 	// Without the correction, a clock that is ahead would give the key another timestamp in the future.
 	version := s.Node.Clock().Now().Add(s.Node.Status().ClockOffset)

@@ -100,7 +100,7 @@ func TestInvalidRevisions(t *testing.T) {
 		} {
 			d.want("GET /v1/info?"+query, "", http.StatusBadRequest, want)
 		}
-		d.want("GET /v1/info?key=k&timeout=soon", "", http.StatusOK, `"text":"v"`) // as in release 8
+		d.want("GET /v1/info?key=k&timeout=soon", "", http.StatusOK, `"text":"v"`) // without a revision, the timeout is ignored
 	})
 }
 

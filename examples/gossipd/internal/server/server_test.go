@@ -103,7 +103,7 @@ func TestProxy(t *testing.T) {
 	}
 }
 
-// TestErrorsAreJSON checks that API errors are JSON, except for the command-line client of release 2.
+// TestErrorsAreJSON checks that API errors are JSON, whoever the client is.
 func TestErrorsAreJSON(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	defer g.Start(t.Context())()
@@ -115,7 +115,7 @@ func TestErrorsAreJSON(t *testing.T) {
 	}{
 		{"GET /v1/info?key=k", "localhost", "curl/8.0", http.StatusNotFound, true},
 		{"PUT /v1/info?key=node:1", "127.0.0.1:8000", "Go-http-client/1.1", http.StatusBadRequest, true},
-		{"PUT /v1/info?key=node:1", api.Host, "Go-http-client/1.1", http.StatusBadRequest, false},
+		{"PUT /v1/info?key=node:1", api.Host, "Go-http-client/1.1", http.StatusBadRequest, true},
 		{"PUT /v1/info?key=node:1", api.Host, "gossipd", http.StatusBadRequest, true},
 		{"GET /v1/info?key=k", "evil.example", "", http.StatusForbidden, true},
 		{"GET /v1/nothing", "localhost", "", http.StatusNotFound, true},
