@@ -134,7 +134,7 @@ func peerKey(state *tls.ConnectionState) ed25519.PublicKey {
 }
 
 // deriveCertificate returns a self-signed certificate whose key pair is derived from a shared key. The derivation
-// must never change, because nodes running different releases have to arrive at the same key pair. Peers ignore all
+// must never change, because all nodes have to arrive at the same key pair. Peers ignore all
 // other fields of the certificate.
 func deriveCertificate(key []byte) (tls.Certificate, error) {
 	if len(key) < minKeySize {

@@ -26,7 +26,7 @@ func open(g *gossip.Gossip, name string, ttl time.Duration) *counter.Counter {
 
 var shareKey = regexp.MustCompile(`^(.*):[0-9a-f]{16}$`)
 
-// published sums the live entries of a counter, which is how earlier releases read it.
+// published sums the live entries of a counter, as a program that reads the keys directly would.
 func published(g *gossip.Gossip, name string) (sum uint64) {
 	for key, info := range g.Infos(name + ":") {
 		if m := shareKey.FindStringSubmatch(key); m != nil && m[1] == name {

@@ -11,7 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
-// This file defines the entries that carry events. Nodes of different releases must agree on the format.
+// This file defines the entries that carry events. Stores and peers hold them, so every version of the format must
+// stay readable.
 //
 // An event has the key "~event:<topic>:<node ID>:<slot>", and the retention as its TTL. Its value is the version, the
 // run, the sequence number and the payload. Sequence numbers count from 1, and the slot is (offset + sequence number - 1)
@@ -21,13 +22,12 @@ import (
 // A head has the key "~event:<topic>:@<node ID>:<run>", and is written before the first event. Its value is the version
 // and then the fields of the type head in order, with durations in milliseconds. Zeros may follow as padding.
 //
-// Release 4 ignores a head that begins with another version than 1, but it also ignores trailing bytes. So a head always
-// begins with 1, and the fields of later versions follow the number of the actual version. A head is written in the lowest
-// version that can express it.
+// A reader ignores a head that does not begin with 1, but it also ignores trailing bytes. So a head always begins with 1, and
+// the fields of later versions follow the number of the actual version. A head is written in the lowest version that can
+// express it.
 //
 //   - Version 2 adds name, preceded by its length, and isGuess.
-//   - Version 3 adds form and isUpper after those. Releases 5 to 8 read such a head as one of version 2. They therefore
-//     deliver its stream under both names, or report its events as missed if isUpper is set.
+//   - Version 3 adds form and isUpper after those.
 //
 // The topic in a key is its name or an alias; see keyTopic.
 //
@@ -220,7 +220,7 @@ func appendBool(b []byte, v bool) []byte {
 	return append(b, 0)
 }
 
-// parseHead ignores trailing bytes, so that a later release can add fields.
+// parseHead ignores trailing bytes, so that the format can gain fields.
 func parseHead(value string) (h head, ok bool) {
 	const century = 100 * 365 * 24 * time.Hour
 	d := decoder{rest: value}

@@ -137,8 +137,8 @@ func TestGapsNameTheSender(t *testing.T) {
 	})
 }
 
-// A sender of release 4 has no name in its head.
-func TestGapsNameAReleasedSender(t *testing.T) {
+// A head of version 1 does not have the name of its sender.
+func TestGapsNameTheSenderOfANamelessHead(t *testing.T) {
 	pair(t, named, func(s *gossiptest.Sim, c *cluster) {
 		r := subscribe(s, c.App(1), nil).read(0)
 		handSender{s, c.App(0), 0xabc}.head(0, 0)

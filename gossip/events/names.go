@@ -9,14 +9,14 @@ import (
 
 // This file maps the name of a topic to the form that it has in keys and positions. The rest of the package uses that form.
 //
-// Releases 4 to 7 recognize the key of an event only if its topic is a plain name. They would take any other key for the
-// application's, and so list it, include it in backups, and delete it with the application's keys. A name that is not plain
-// is therefore replaced by an alias that is. The alias ends with a hash, because every plain name is already a topic, so no
-// encoding could be reversible.
+// A key is that of an event only if its topic is a plain name. Any other key is the application's, and so is listed, included
+// in backups, and deleted with the application's keys. A name that is not plain is therefore replaced by an alias that is. The
+// alias ends with a hash, because every plain name is already a topic, so no encoding could be reversible.
 //
-// An alias is itself a plain name, so two names can have the same keys. Neither can move to other keys without cutting off
-// the nodes of earlier releases, because an ordinary name such as "tenant/7/engineering-planning" looks just like an alias.
-// Instead, a head says which of the two names its stream belongs to, and subscribers ignore the streams of the other.
+// An alias is itself a plain name, so two names can have the same keys: an ordinary name such as
+// "tenant/7/engineering-planning" looks just like an alias. Neither can move to other keys, because stored events and saved
+// positions refer to these. Instead, a head says which of the two names its stream belongs to, and subscribers ignore the
+// streams of the other.
 
 const (
 	maxPlainName = 64 // bytes
@@ -61,7 +61,7 @@ func keyTopic(name string) (string, error) {
 type nameForm byte
 
 const (
-	anyForm   nameForm = 0 // the topic cannot be an alias, or the sender runs release 8 or earlier
+	anyForm   nameForm = 0 // the topic cannot be an alias, or the head has version 1 or 2
 	plainForm nameForm = 1 // the topic is the name, and looks like an alias
 	aliasForm nameForm = 2 // the topic is the alias of the name
 )

@@ -13,7 +13,7 @@ import (
 )
 
 func TestEscapedNames(t *testing.T) {
-	releasedKey := regexp.MustCompile(`^~event:[A-Za-z0-9._/-]{1,64}:@?[0-9a-f]+:[0-9a-f]+$`) // IsKey of releases 4 to 7
+	plainKey := regexp.MustCompile(`^~event:[A-Za-z0-9._/-]{1,64}:@?[0-9a-f]+:[0-9a-f]+$`)
 	long := strings.Repeat("a", 64)
 	raw := []string{"ann@example.com", "ann_40example.com.fboTIRWd3pJdpjPC7lVp", "ann_40example.com/fboTIRWd3pJdpjPC7lVp",
 		"ann_40example.com", "a b", "a+b", "a~b", "a_b", "a:b", "山田太郎@例え.テスト", long + "1", long + "2"}
@@ -43,7 +43,7 @@ func TestEscapedNames(t *testing.T) {
 			}
 		}
 		for key := range nodes[1].Infos(events.KeyPrefix) {
-			if !releasedKey.MatchString(key) || !events.IsKey(key) {
+			if !plainKey.MatchString(key) || !events.IsKey(key) {
 				t.Errorf("the key %q is not recognized as an event's", key)
 			}
 		}

@@ -21,7 +21,7 @@ import (
 // a saved one fresh. The zero Position stands for no position.
 //
 // A Position is immutable and safe for concurrent use. Its text is opaque, is safe in a URL, and grows by about 50
-// bytes for each run of a sender in the last hour. Later releases will accept it.
+// bytes for each run of a sender in the last hour. It stays valid across upgrades.
 type Position struct {
 	topic   string
 	checked time.Duration // see subscription.checked
@@ -139,7 +139,7 @@ func (p *Position) UnmarshalText(text []byte) error {
 	case end < 1 || crc32.ChecksumIEEE(b[:end]) != binary.BigEndian.Uint32(b[end:]):
 		return fmt.Errorf("%w: the checksum does not match, so the text is truncated or damaged", ErrBadPosition)
 	case b[0] != positionVersion:
-		return fmt.Errorf("%w: version %d is unknown to this release", ErrBadPosition, b[0])
+		return fmt.Errorf("%w: version %d is unknown", ErrBadPosition, b[0])
 	}
 	parsed, ok := parsePosition(string(b[1:end]))
 	if !ok {

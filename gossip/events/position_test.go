@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
-// positionV1 is the body of a position in version 1, with two senders. Later releases must go on accepting it.
+// positionV1 is the body of a position in version 1, with two senders. Programs store positions, so it must stay valid.
 const positionV1 = "\x01\x07numbers\x80\x87\xb5\xc3\x03" + cursorOfNode1 + cursorOfNode2
 
 const (

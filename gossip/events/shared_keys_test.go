@@ -139,7 +139,7 @@ func TestNameReturnsBesideTheOther(t *testing.T) {
 	})
 }
 
-// Release 8 reads the streams of both names, so a position that it has saved can list a stream of the other name.
+// A stored position can list a stream of the other name.
 func TestPositionWithStreamOfOtherName(t *testing.T) {
 	inBothRoles(t, func(s *gossiptest.Sim, c *cluster, a, b namedTopic) {
 		ofA := a.read(c.App(1), nil)
@@ -197,8 +197,8 @@ func TestWrittenFormatOfSharedKeys(t *testing.T) {
 	})
 }
 
-// The heads of releases 4 to 8 do not say which name they belong to. Only ignoring them would lose events.
-func TestEarlierHeadsServeBothNames(t *testing.T) {
+// Heads of versions 1 and 2 do not say which name they belong to. Only ignoring them would lose events.
+func TestHeadsWithoutFormServeBothNames(t *testing.T) {
 	for version, fields := range map[int]string{1: "", 2: "\x02\x05web-1\x01"} {
 		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
 			gossiptest.Bubble(t, func(s *gossiptest.Sim) {

@@ -48,8 +48,8 @@ type stream struct {
 	isRunning      bool // the sender is a live member, and keeps its head fresh
 	isListedAsLost bool // the stream is in subscription.lost
 
-	// isForeign means that the stream came from a position, but belongs to the other name with the same keys. Release 8 saves
-	// such positions. The stream counts as gone, and yields neither events nor gaps.
+	// isForeign means that the stream came from a position, but belongs to the other name with the same keys. A stored
+	// position may list such a stream. It counts as gone, and yields neither events nor gaps.
 	isForeign bool
 
 	// isUntracked means that an Untracked gap has been reported since the head was last seen.

@@ -34,7 +34,7 @@ type OwnerOptions struct {
 // # The mapping
 //
 // The result depends only on the key and on the IDs and zones of the eligible members, not on their order in list. The
-// following definition will not change in future releases. All arithmetic is on unsigned 64-bit integers, and wraps.
+// following definition will never change. All arithmetic is on unsigned 64-bit integers, and wraps.
 //
 //	mix(x):  x = (x xor x>>30) * 0xbf58476d1ce4e5b9
 //	         x = (x xor x>>27) * 0x94d049bb133111eb

@@ -11,8 +11,8 @@ import (
 // A seat is a user in a room.
 type seat struct{ room, user string }
 
-// makeKey returns the key of a node's entry for a seat. Programs that have copied the recipe of release 8 use the same
-// format, so it must not change.
+// makeKey returns the key of a node's entry for a seat. All nodes must agree on the format, and they are upgraded
+// one at a time, so it must not change.
 func makeKey(prefix string, s seat, node gossip.NodeID) string {
 	return prefix + url.QueryEscape(s.room) + ":" + url.QueryEscape(s.user) + ":" + strconv.FormatUint(uint64(node), 10)
 }

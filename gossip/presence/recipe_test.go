@@ -1,6 +1,6 @@
 package presence_test
 
-// This file is the recipe that users of release 8 have copied. It is the oracle for the package, so do not improve it.
+// This file is a minimal roster that uses the same keys directly. It is the oracle for the package, so do not improve it.
 
 import (
 	"context"

@@ -138,8 +138,9 @@ func TestPublishLikeMemoryBroker(t *testing.T) {
 	}
 }
 
-// TestRelease9Format exchanges publications with a peer that encodes and decodes them as the engine of release 9 does.
-func TestRelease9Format(t *testing.T) {
+// TestPublicationFormat pins the format of publications, on which servers must agree during a rolling update. Its peer
+// encodes and decodes all fields of a centrifuge.Publication.
+func TestPublicationFormat(t *testing.T) {
 	const topic = "centrifuge/scores"
 	b := startBroker(t)
 	r := record(t, b)
@@ -147,7 +148,7 @@ func TestRelease9Format(t *testing.T) {
 		`"Channel":"","Key":"k","Removed":false,"Score":0,"Version":0}}`+"\nold"), 0))
 	want := centrifuge.Publication{Data: []byte("old"), Tags: map[string]string{"a": "b"}, Time: 1, Key: "k"}
 	if got := r.next(t); !reflect.DeepEqual(got, delivery{channel: "scores", publication: want}) {
-		t.Errorf("received %+v from release 9, want %+v", got, want)
+		t.Errorf("received %+v from the peer, want %+v", got, want)
 	}
 
 	b = startBroker(t)
@@ -164,6 +165,6 @@ func TestRelease9Format(t *testing.T) {
 	must(t, err)
 	want = centrifuge.Publication{Data: []byte("new"), Time: 1, Key: "k", Version: 7, Epoch: "e", Removed: true}
 	if got := r.next(t).publication; !reflect.DeepEqual(got, want) {
-		t.Errorf("release 9 received %+v, want %+v", got, want)
+		t.Errorf("the peer received %+v, want %+v", got, want)
 	}
 }

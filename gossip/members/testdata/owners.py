@@ -18,7 +18,7 @@ def owners(zones, key, spread):
 
 
 if __name__ == "__main__":
-    print("# Test vectors for Owners, from owners.py. All releases must agree on them, so never change a line.")
+    print("# Test vectors for Owners, from owners.py. All nodes must agree on them, so never change a line.")
     print("# The fields are the members as ID/zone, the key in hexadecimal, the order, and the order with SpreadZones.")
     for zones in [
         {1: "a", 2: "a", 3: "b", 4: "b", 5: "c", 6: "c"},

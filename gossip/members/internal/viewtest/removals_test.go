@@ -53,7 +53,7 @@ func (c *cluster) wantUnlisted(id gossip.NodeID, nodes ...int) {
 }
 
 // startOutsider starts a node that is partitioned from the cluster until the network heals. It does not know the
-// members, so it writes tombstones for their descriptors without hesitation, as an earlier release does.
+// members, so it writes tombstones for their descriptors without hesitation.
 func (c *cluster) startOutsider(id gossip.NodeID) *gossip.Gossip {
 	t := c.net.Listen("")
 	c.net.Partition([]transport.Addr{t.Addr()})
@@ -81,7 +81,7 @@ func TestDeletingEveryKeyKeepsMembers(t *testing.T) {
 					}
 				}
 				pass(100 * time.Millisecond)
-				// A node of an earlier release would act on a tombstone, so none may be sent.
+				// Another node might act on a tombstone, so none may be sent.
 				if got := c.nodes[0].Stats().InfosTaken - before; got != 0 {
 					t.Errorf("%d entries were written again, want 0", got)
 				}
