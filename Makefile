@@ -1,39 +1,32 @@
-# CONTRIBUTING.md explains when to run each task.
+# CONTRIBUTING.md explains what each task covers, needs and takes.
 
-.PHONY: help quick test short lint generate check complete nightly release-check pin release
+targets := $(basename $(notdir $(wildcard .ci/targets/*.sh)))
+run := $(if $(SEED),GRAPEVINE_SEED=$(SEED)) $(if $(PERCENT),GRAPEVINE_PERCENT=$(PERCENT)) .ci/target
 
-help: ## list the tasks
+.PHONY: help quick check generate pin release-check release $(targets)
+
+help: ## list the tasks, and the targets with their parts
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' Makefile | awk -F'|' '{ printf "make %-14s %s\n", $$1, $$2 }'
+	@printf '\nThe targets take the settings ONLY="PART...", SEED=new or SEED=NUMBER, and PERCENT=NUMBER.\n'
+	@.ci/target -l
 
 quick: ## run the linters, the short tests of the changed packages, and their guards
 	.ci/quick $(BASE)
 
-test: ## run the short tests of the root module, as in the README
-	go test -short ./...
+check: ## run the checks that every change must pass
+	.ci/run
 
-short: test
-
-lint: ## run go vet and staticcheck on the root module
-	go vet ./...
-	go tool -modfile=tools.mod staticcheck ./...
+$(targets):
+	@$(run) $@ $(ONLY)
 
 generate: ## regenerate the protobuf code and the mocks
 	.ci/generate
 
-check: ## run the checks that the workflows run for every change
-	.ci/run
-
-complete: ## run the complete tests of every module
-	.ci/full release tests
-
-nightly: ## run the nightly check, with new seeds
-	.ci/full nightly
-
 pin: ## as a maintainer, make the nested modules require the current code, and commit that
 	.ci/pin -a
 
-release-check: ## run the release check, with fixed seeds
-	.ci/full release
+release-check: check ## run make check, and then every target
+	@$(run) all
 
 release: ## prepare a release, as in make release VERSION=v0.1.0
 	.ci/release $(VERSION)

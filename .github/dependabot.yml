@@ -1,7 +1,7 @@
 version: 2
 updates:
   # The libraries require the lowest versions that work, so that they do not raise the versions of their importers. They get
-  # only security updates, and ".ci/full newest" tests the library with the latest versions every night.
+  # only security updates, and "make modules" tests the library with the latest versions every night.
   - package-ecosystem: gomod
     directories: [/, /gossip/metrics, /gossip/memberlist, /gossiptest/linearizability]
     schedule:
@@ -9,7 +9,7 @@ updates:
     open-pull-requests-limit: 0
 
   - package-ecosystem: gomod
-    directories: [/examples/*, /.ci/tools]
+    directories: [/examples/*, /internal/thirdparty/*, /.ci/tools]
     schedule:
       interval: monthly
     groups:

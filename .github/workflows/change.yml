@@ -23,32 +23,22 @@ jobs:
           fetch-depth: 0
       - run: .ci/pin -r
 
-  check:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 40
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          fetch-depth: 0 # the compatibility checks build earlier releases
-      - uses: actions/setup-go@v6
-        with:
-          go-version: 1.26.x
-          cache-dependency-path: "**/go.sum"
-      - run: make check
-
-  complete:
+  make:
+    strategy:
+      fail-fast: false
+      matrix:
+        task: [check, test, race ONLY=nested]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # the compatibility checks build earlier releases
+          fetch-depth: 0 # the compatibility checks build the latest release
       - uses: actions/setup-go@v6
         with:
           go-version: 1.26.x
           cache-dependency-path: "**/go.sum"
-      - run: make complete
-      - run: .ci/full release races_nested
+      - run: make ${{ matrix.task }}
 
   short:
     strategy:
@@ -63,5 +53,4 @@ jobs:
         with:
           go-version: 1.26.x
           cache-dependency-path: "**/go.sum"
-      # This is "make test". Not every runner has make.
       - run: go test -short ./...

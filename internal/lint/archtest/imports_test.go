@@ -29,7 +29,8 @@ const (
 	drivers = `\./(transport|resolver|storage)/.*` // the implementations of the plugins
 	node    = `\./gossip|\./internal/node/.*`
 	kit     = `\./(gossiptest|internal/(sim|testutil|lint))(/.*)?`
-	library = `[^./]+\.[^/]+/.*` // any package outside the standard library and this repository
+	users   = `\./(examples|internal/thirdparty)/.*` // the code that uses the library as any other program would
+	library = `[^./]+\.[^/]+/.*`                     // any package outside the standard library and this repository
 )
 
 // forbidden lists the dependencies that packages must not have. Test files are exempt, except in the examples.
@@ -62,11 +63,11 @@ var forbidden = []struct {
 		why: "msgtransport builds only on streamtransport and the standard library",
 	},
 	{
-		from: `.*`, exceptFrom: `\./examples/.*`, to: `\./transport/msgtransport`,
+		from: `.*`, exceptFrom: users, to: `\./transport/msgtransport`,
 		why: "only programs that use a broker link msgtransport",
 	},
 	{
-		from: `.*`, exceptFrom: kit + `|\./examples/.*`, to: kit + `|testing|net/http/httptest`,
+		from: `.*`, exceptFrom: kit + `|` + users, to: kit + `|testing|net/http/httptest`,
 		why: "production code does not link test code",
 	},
 	{
@@ -74,18 +75,18 @@ var forbidden = []struct {
 		why: "ordinary programs use this package",
 	},
 	{
-		from: `.*`, exceptFrom: `\./(examples/.*|gossip/gossippb/gossipgrpc|gossip/grpcresolver|transport/grpctransport)`,
+		from: `.*`, exceptFrom: users + `|\./(gossip/gossippb/gossipgrpc|gossip/grpcresolver|transport/grpctransport)`,
 		to: `google.golang.org/grpc`, why: "programs with another transport do not link gRPC",
 	},
 	{
-		from: `.*`, exceptFrom: `\./(examples/.*|gossiptest/gossipmock)`, to: `github.com/golang/mock/.*`,
+		from: `.*`, exceptFrom: users + `|\./gossiptest/gossipmock`, to: `github.com/golang/mock/.*`,
 		why: "only users of the mocks link gomock",
 	},
 	{
-		from: `.*`, exceptFrom: kit + `|\./examples/.*`, to: `github.com/google/go-cmp/.*`,
+		from: `.*`, exceptFrom: kit + `|` + users, to: `github.com/google/go-cmp/.*`,
 		why: "production code does not link test code",
 	},
-	{from: `\./examples/.*`, to: `\./internal/.*`, direct: true, why: "examples use only the public API"},
+	{from: users, to: `\./internal/.*`, direct: true, why: "examples and comparisons use only the public API"},
 }
 
 // TestImports checks every package of the repository, including those of nested modules, against forbidden.

@@ -1,0 +1,4 @@
+# The manifests under the real controllers and scheduler of Kubernetes.
+parts=(controllers)
+
+controllers() { .ci/kubernetes; }

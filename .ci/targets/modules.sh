@@ -1,0 +1,51 @@
+# The modules as users get them, and with other platforms, Go releases and dependencies. Most parts test only committed files.
+parts=(pins requirements installs advisories platforms newest oldest)
+
+# pins checks that the published nested modules require the current code. Go selects exactly the required commit unless a
+# program asks for a later one, so users of these modules would get a library other than the one that is tested here.
+pins() { .ci/pin -n -a; }
+
+requirements() { .ci/requirements; }
+
+installs() { .ci/installs; }
+
+# advisories tests grpctransport and builds the bridge with the versions that SECURITY.md names. It then runs govulncheck on the
+# library with that gRPC, and on the published modules. GRAPEVINE_VULNDB overrides the URL of the vulnerability database.
+advisories() {
+	local db=${GRAPEVINE_VULNDB:-https://vuln.go.dev} dir
+	git clone -q --shared . "$out/patched"
+	go -C "$out/patched" get "$(grep -o 'google.golang.org/grpc@v[0-9.]*' SECURITY.md)"
+	go -C "$out/patched" test -mod=mod -short ./transport/grpctransport
+	# go get ignores go.work, so it needs the required commit of the library, which may not be published yet.
+	.ci/published go -C "$out/patched/gossip/memberlist" get "$(grep -o 'github.com/hashicorp/memberlist@v[0-9.]*[0-9]' SECURITY.md)"
+	go -C "$out/patched/gossip/memberlist" build ./...
+	has curl || debian curl
+	curl -fsS --max-time 20 -o /dev/null "$db/index/db.json" || not_checked "the database at $db is unreachable"
+	GOBIN=$out go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
+	"$out/govulncheck" -db "$db" -C "$out/patched" . ./gossip/... ./resolver/... ./storage/... ./transport/...
+	for dir in gossip/metrics gossip/memberlist examples/gossipd; do "$out/govulncheck" -db "$db" -C "$dir" .; done
+}
+
+# platforms checks the limits on a 32-bit processor and shared keys with BoringCrypto, and compiles the library, without
+# the test kit, for Plan 9. It requires linux/amd64.
+platforms() {
+	compiler
+	GOARCH=386 go test -count=1 ./gossip/testdata/int32
+	GOARCH=386 go test -C examples/gossipd -count=1 -run='^TestAddressSpace$' ./internal/config
+	CGO_ENABLED=1 GOEXPERIMENT=boringcrypto go test -count=1 ./transport/testdata/fipsonly
+	GOOS=plan9 go build . ./gossip ./transport/streamtransport
+}
+
+# newest runs the tests with the latest Go release and the latest version of every dependency. .ci/run tests the
+# minimum versions of the dependencies.
+newest() {
+	git clone -q --shared . "$out/newest"
+	(cd "$out/newest" && export GOTOOLCHAIN=$newest_go && go get -u -t ./... && go mod tidy && go test -timeout=30m ./...)
+}
+
+# oldest builds the code with the oldest Go release that go.mod allows. It runs the tests with Go 1.25.2, because earlier
+# runtimes can hang in any test that uses testing/synctest (https://go.dev/issue/75134).
+oldest() {
+	GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go build ./...
+	GOTOOLCHAIN=go1.25.2 go test -timeout=30m ./...
+}

@@ -1,0 +1,38 @@
+# Large clusters, large amounts of data and long periods, mostly in virtual time.
+parts=(figures figures_large figures_joins figures_faults limits past_runs long_uptime events_day ratelimit lines bottlenecks grpc)
+
+# These parts check that the protocol meets its targets: with up to 100 nodes, with up to 10,000, when 1,000 nodes start or
+# join, and with losses, churn and partitions among 1,000 nodes.
+figures() { .ci/figures settled_10 settled_100 first_100 cold_100 loss_10 loss_100 crash_10 crash_100 partition_100 clocks_20 labels_99; }
+figures_large() { .ci/figures load_300 zones_999 placed_1000 settled_1000 large_10000; }
+figures_joins() { .ci/figures first_1000 cold_1000 join_1000; }
+figures_faults() { .ci/figures partition_10 loss_1000 datagrams_1000 churn_1000 partition_1000; }
+
+# limits checks that full nodes lose no acknowledged write.
+limits() {
+	full_size ByteLimitLosesNoWrite ./gossiptest/sim
+	full_size OverfullCluster ./internal/acceptance/networktest
+	full_size RestartsWithRandomLimits ./internal/acceptance/durabilitytest
+}
+
+# past_runs checks that pods that have gone leave nothing behind.
+past_runs() {
+	full_size 'CostOfPastRuns|TombstoneBudgets' ./internal/acceptance/networktest
+	full_size TopicContinuesAfterAPause ./gossip/events
+	full_size ChurnLeavesNothingBehind ./internal/acceptance/memorytest
+}
+
+long_uptime() { full_size UptimeDoesNotGrowMemory ./internal/acceptance/memorytest; }
+
+events_day() { full_size Day ./gossip/events; }
+
+# ratelimit checks the accuracy of the rate limiter over long periods.
+ratelimit() { full_size '.*' ./gossip/ratelimit; }
+
+# lines runs slow networks at their full rates and amounts of data.
+lines() { full_size '.*' ./internal/acceptance/networktest; }
+
+# bottlenecks checks the recovery of a cluster behind a narrow link or broker.
+bottlenecks() { full_size '.*' ./internal/acceptance/bottlenecktest | grep -v '^=== '; }
+
+grpc() { full_size 'NodesJoinByOneDNSName|StrangersAtPort' ./internal/acceptance/grpctest; }

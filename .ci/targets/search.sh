@@ -1,0 +1,89 @@
+# Exhaustive and random searches for faults.
+parts=(histories schedules model chaos fuzzing store_faults overlaps discovery ratelimit_plans bridge_plans)
+
+# histories checks convergence after all short histories of one key.
+histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestHistories$' ./internal/core; }
+
+# schedules checks the invariants of the protocol under random faults.
+schedules() {
+	together "seeds $(portion 5000)" "seeds $(portion 5000) TestOutages"
+	together "seeds $(portion 1000) TestIdlePeriods" "seeds $(portion 2000) TestCongestion" "meetings $(portion 1000)"
+}
+
+# seeds simulates $1 random fault schedules with the test $2 (default TestSeeds). A failure prints its seed.
+seeds() {
+	GOGC=800 go test -count=1 -v -timeout=2h -run="^${2:-TestSeeds}\$" ./gossiptest/sim/search -base="$seed" -seeds="$1"
+}
+
+# meetings simulates the bootstrap of $1 clusters whose resolvers initially return only some of the nodes, no nodes,
+# or dead nodes.
+meetings() {
+	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./gossiptest/sim/search -base="$seed" -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
+}
+
+# model runs each test of modeltest in a process of its own, because a plan uses only one CPU.
+model() {
+	go test -c -o "$out/model" ./internal/acceptance/modeltest
+	together "model_plans TestModel $(portion 2000)" "model_plans TestDeploys $(portion 2000)"
+}
+model_plans() { GOMAXPROCS=1 GRAPEVINE_MODEL=$2,$seed "$out/model" -test.v -test.timeout=2h -test.run="^$1\$"; }
+
+# chaos runs calls, events, rooms and three examples under up to 1,000 fault schedules.
+chaos() {
+	GOSSIPTEST_RUNS=$(portion 1000)
+	export GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS
+	go test -count=1 -v -timeout=1h -run='^TestChaos$' ./gossip/calls ./gossip/events
+	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=1h -run='UnderFaults|OnlyTrueLeaves' ./gossip/presence
+	go -C examples/downstream test -count=1 -v -run='^TestSilencesOutliveEverything$' ./silences
+	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=1h -run='^TestFlagsUnderFaults$' ./examples/service
+	GOSSIPTEST_RUNS=$(portion 300) go -C examples/cache test -count=1 -v -run='^TestChaos$' .
+}
+
+# fuzzing runs each fuzz target of every module for a minute. It all but disables the minimization of inputs, which could
+# use up the whole duration and is only useful when debugging a failure.
+fuzzing() {
+	git grep -o '^func Fuzz[[:alnum:]_]*' -- '*_test.go' | sed -E 's|^|./|; s|/[^/]*:func | |' >"$out/targets"
+	local package target
+	while read -r package target; do
+		echo "--- $package $target"
+		# go.dev/issue/75804: before Go 1.27 the end of -fuzztime may be reported as a failure of the target.
+		if ! go -C "$package" test -run='^$' -fuzz="^$target\$" -fuzztime="$(portion 60)s" -fuzzminimizetime=1x . </dev/null >"$out/fuzz" 2>&1; then
+			if grep -q 'Failing input written' "$out/fuzz" || ! grep -q 'context deadline exceeded' "$out/fuzz"; then
+				cat "$out/fuzz"
+				fail "$package $target"
+			fi
+		fi
+		grep '^fuzz: elapsed' "$out/fuzz" | tail -n 1
+	done <"$out/targets"
+}
+
+# store_faults checks the persisted entries after up to three faults of the store.
+store_faults() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestStoreFaults$' ./internal/node/infodb; }
+
+# overlaps runs two processes on one store: first the aimed cases at every call of the store, and then the search.
+overlaps() {
+	local package=./internal/acceptance/overlaptest status=0
+	full_size '.*' -skip='^TestOverlaps$' "$package" | grep -Ev '^(=== | +--- PASS)' || status=1
+	GRAPEVINE_OVERLAPS=$(portion 7000),$seed go test -count=1 -v -timeout=1h -run='^TestOverlaps$' "$package" || status=1
+	return "$status"
+}
+
+# discovery checks that nodes find each other through three kinds of broker.
+discovery() { full_size '.*' ./internal/acceptance/discoverytest | grep -v '^=== '; }
+
+# ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.
+ratelimit_plans() {
+	go test -c -o "$out/ratelimit" ./gossip/ratelimit
+	together "limiter_plans $seed" "limiter_plans $((seed + 1))"
+}
+limiter_plans() { GOMAXPROCS=1 GOSSIPTEST_BASE=$1 GOSSIPTEST_RUNS=$(portion 150) "$out/ratelimit" -test.timeout=1h -test.run='^TestPlans'; }
+
+# bridge_plans compares the bridge with memberlist on 300 random plans. It also plays the plans that have found faults in the order
+# of broadcasts, or in bursts. memberlist's own randomness has no seed, so such a fault shows only in some runs.
+bridge_plans() {
+	local plans
+	for plans in 1,1798583484{101,140,171,292} 1,1798589163171 1,1798589361144 1,1798593274039 \
+		1,1798601872{465,642} 1,1798602717221 1,1798643501176 1,1798660000278 "$(portion 300),$seed"; do
+		GRAPEVINE_PLANS=$plans go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest
+	done
+}
