@@ -3,7 +3,7 @@ module github.com/grapevine-go/grapevine
 go 1.25.0
 
 // These versions are the minimum that importers get, so each is the lowest that passes the tests, and its comment
-// gives the reason. A test in internal/lint/archtest fails if a version is raised without updating its comment.
+// gives the reason.
 require (
 	github.com/benbjohnson/clock v1.3.0 // v1.3.0: in older versions, a callback that stops its own timer deadlocks
 	github.com/golang/mock v1.5.0 // v1.5.0: older versions do not report missing calls at the end of a test

@@ -1,5 +1,5 @@
 // Command wide compares the throughput of the transports with plain TCP on an emulated 25 MB/s path with a long
-// round-trip time. It requires Linux and its own network namespace. Run it with ".ci/full wide".
+// round-trip time. It requires Linux and its own network namespace. Run it with "make network ONLY=wide".
 package main
 
 import (

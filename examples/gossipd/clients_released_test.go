@@ -14,7 +14,7 @@ import (
 var releasedClients = flag.String("released-clients", "", "`directory` with the sample clients of -released")
 
 // TestMixedClients runs the command and the clients of -released against the current daemon, and the current
-// ones against the released daemon. See the check "gossipd_clients" in .ci/checks.sh.
+// ones against the released daemon. "make servers ONLY=gossipd_clients" runs it.
 func TestMixedClients(t *testing.T) {
 	if *releasedBinary == "" || *releasedClients == "" {
 		t.Skip("requires -released and -released-clients")

@@ -13,7 +13,7 @@ import (
 )
 
 // These tests use the Python client where threads are green, disabled or failing. The check "gossipd_clients" in
-// .ci/checks.sh installs what they need.
+// "make servers ONLY=gossipd_clients" installs what they need.
 
 var (
 	greenPython = flag.String("green-python", "", "Python `interpreter` that has eventlet and gevent")

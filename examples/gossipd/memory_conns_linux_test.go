@@ -19,7 +19,7 @@ import (
 // entries have filled --max-bytes.
 func TestMemoryCapWithIdleConnections(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("takes minutes: run .ci/full memory_cap")
+		t.Skip("takes minutes: run make processes ONLY=memory_cap")
 	}
 	const limit = 256 << 20
 	const unfinished = "GET /live HTTP/1.1\r\nHost: localhost\r\n"

@@ -20,7 +20,7 @@ import (
 // floods run concurrently, and keep what they were granted. Entries then fill the node, and the most costly batches follow.
 func TestAllJobsFlooded(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("takes minutes: run .ci/full memory_cap")
+		t.Skip("takes minutes: run make processes ONLY=memory_cap")
 	}
 	const limit = 256 << 20
 	p := startLimiters(t, 1, "--memory="+strconv.Itoa(limit), "--rate-limits=l0=5/1h,l1=5/1h,l2=5/1h,l3=5/1h")[0]

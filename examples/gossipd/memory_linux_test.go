@@ -77,7 +77,7 @@ func TestQuota(t *testing.T) {
 // tiny ones, and checks that the peak resident memory of each stays below the limit.
 func TestMemoryCap(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("takes minutes: run .ci/full memory_cap")
+		t.Skip("takes minutes: run make processes ONLY=memory_cap")
 	}
 	const limit = 256 << 20
 	port := sharedPort(t)

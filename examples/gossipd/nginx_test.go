@@ -15,7 +15,7 @@ import (
 
 // TestWatchesBehindNginx runs the clients behind nginx with its default settings. Each
 // must see a change after the watch has been idle for longer than the timeout of nginx, and print nothing in between,
-// not even an error. .ci/proxies sets up the environment.
+// not even an error. "make servers ONLY=proxies" sets up the environment.
 func TestWatchesBehindNginx(t *testing.T) {
 	p, proxy := startBehindNginx(t)
 	p.want("", "put", "config:first", "1")

@@ -170,7 +170,7 @@ func awaitTallies(t *testing.T, what string, tallies []*tally, isDone func(*tall
 // gateway and a follower. It then kills the gateway with 10,000 users.
 func TestGatewaysThroughRestarts(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("takes minutes: run .ci/full gateways")
+		t.Skip("takes minutes: run make processes ONLY=gateways")
 	}
 	for _, signal := range []os.Signal{syscall.SIGTERM, os.Kill} {
 		t.Run(signal.String(), func(t *testing.T) {

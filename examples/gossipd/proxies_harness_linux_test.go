@@ -32,7 +32,7 @@ const (
 // forEachProxy runs a subtest for each configuration.
 func forEachProxy(t *testing.T, test func(t *testing.T, file string)) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("requires nginx, Caddy and Traefik: run .ci/full proxy_limits")
+		t.Skip("requires nginx, Caddy and Traefik: run make servers ONLY=proxy_limits")
 	}
 	for _, file := range []string{nginxFile, caddyFile, traefikFile} {
 		t.Run(file, func(t *testing.T) { test(t, file) })

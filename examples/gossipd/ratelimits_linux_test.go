@@ -40,7 +40,7 @@ func TestProxyGroup(t *testing.T) {
 // library evicts buckets. With four, the daemon refuses new tenants.
 func TestTenantFlood(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("sends millions of requests: run .ci/full proxy_limits")
+		t.Skip("sends millions of requests: run make servers ONLY=proxy_limits")
 	}
 	for limiters, flag := range map[int]string{1: "l0=5/1h", 4: "l0=5/1h,l1=5/1h,l2=5/1h,l3=5/1h"} {
 		p := startLimiters(t, 1, "--memory=256MiB", "--rate-limits="+flag)[0]
@@ -83,7 +83,7 @@ func TestTenantFlood(t *testing.T) {
 // TestHeaderFlood fills all connections of --proxy-api with unfinished requests. Short headers take the most memory for their size.
 func TestHeaderFlood(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("opens thousands of connections: run .ci/full proxy_limits")
+		t.Skip("opens thousands of connections: run make servers ONLY=proxy_limits")
 	}
 	request := []byte("GET /v1/allow/api/User HTTP/1.1\r\nUser: ann\r\n")
 	for i := int64(0); len(request) < 60<<10; i++ {
@@ -151,7 +151,7 @@ type contender struct {
 // PING shows what a round trip alone costs. The contenders take turns, and each row is the median of five rounds.
 func TestCostOfDecisions(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("is a benchmark that requires Redis: run .ci/full decisions")
+		t.Skip("is a benchmark that requires Redis: set GRAPEVINE_FULL=1")
 	}
 	contenders := append(redisContenders(t), daemonContenders(t)...)
 	for _, conns := range []int{1, 24} {

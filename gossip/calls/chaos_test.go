@@ -41,7 +41,7 @@ func (l *ledger) record(t ticket, err error) {
 	l.outcomes[t] = err
 }
 
-// TestChaos checks at-most-once delivery, also to and from dial-only nodes. ".ci/full chaos" runs it with
+// TestChaos checks at-most-once delivery, also to and from dial-only nodes. "make search ONLY=chaos" runs it with
 // 1,000 seeds.
 func TestChaos(t *testing.T) {
 	const size, hubs, operations = 5, 3, 150

@@ -81,7 +81,7 @@ func scrape(url string) (string, error) {
 }
 
 // TestScrape scrapes a node over HTTP, as Prometheus does. If GRAPEVINE_SCRAPE is set, the test saves the response
-// to that file, which ".ci/full alerts" then checks with promtool.
+// to that file, which "make lint ONLY=alerts" then checks with promtool.
 func TestScrape(t *testing.T) {
 	nodes := startNodes(t, 2)
 	text, err := scrape(serve(t, nodes[1:]))

@@ -21,7 +21,7 @@ const maxHosts = 23
 
 // TestPlans sends the requests of several tenants to a cluster that is deployed, scaled, crashed and given new limits at
 // random. It compares the results with exact buckets that see all requests; see tenant.check for the promises.
-// ".ci/full ratelimit_plans" runs 600 new plans.
+// "make search ONLY=ratelimit_plans" runs 600 plans.
 func TestPlans(t *testing.T) {
 	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
 	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {

@@ -11,7 +11,7 @@ import (
 )
 
 // TestOverlayOfThisGo checks that the patches apply to the Go version that runs the test. It does not build with the
-// runtime overlay; .ci/full does that.
+// runtime overlay; "make kit" does that.
 func TestOverlayOfThisGo(t *testing.T) {
 	g, err := findGo()
 	if err != nil {

@@ -20,7 +20,7 @@ func TestSeededVersions(t *testing.T) {
 }
 
 // TestSeededOverlayOfThisGo checks that the patches of -seeded apply and add no lines. It does not build with the
-// runtime overlay; .ci/full does that.
+// runtime overlay; "make kit" does that.
 func TestSeededOverlayOfThisGo(t *testing.T) {
 	g, err := findGo()
 	if err != nil {

@@ -79,7 +79,7 @@ func (l *suspicionLog) timeToFail(t *testing.T, victims []int) time.Duration {
 	}
 }
 
-// skipIfLarge skips a test of 100 nodes in a short run, and one of 1,000 outside .ci/full.
+// skipIfLarge skips a test of 100 nodes in a short run, and one of 1,000 without GRAPEVINE_FULL.
 func skipIfLarge(t *testing.T, nodes int) {
 	if nodes >= 100 && testing.Short() {
 		t.Skip("too slow for a short run")

@@ -6,7 +6,7 @@ import (
 )
 
 // TestUnreadLimit checks that the receive buffer grows with the round-trip time, because a fixed size would slow down
-// distant links. ".ci/full wide" tests such links for real.
+// distant links. "make network ONLY=wide" tests such links for real.
 func TestUnreadLimit(t *testing.T) {
 	for _, tt := range []struct {
 		roundTrip time.Duration

@@ -1,4 +1,4 @@
-// Package int32_test is meant for a 32-bit GOARCH. Run it with ".ci/full platforms".
+// Package int32_test is meant for a 32-bit GOARCH. Run it with "make modules ONLY=platforms".
 package int32_test
 
 import (

@@ -18,7 +18,7 @@ import (
 
 // TestBurstBusyGRPC writes entries of 100 to 256 random bytes on one of 16 nodes, as fast as AddInfo accepts them,
 // over gRPC on loopback. Every entry must reach every node, and no node may refuse another. GRAPEVINE_BURST sets
-// the number of entries; .ci/full uses 300,000 while other processes load all CPUs. The limits on duplicates,
+// the number of entries; "make race" uses 300,000 while other processes load all CPUs. The limits on duplicates,
 // lost links and allocations are checked only if it is set, because in a short burst they depend on when the
 // broadcast trees stabilize.
 func TestBurstBusyGRPC(t *testing.T) {

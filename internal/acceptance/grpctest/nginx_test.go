@@ -20,7 +20,7 @@ import (
 )
 
 // TestLinkBehindNginx sends large values over a link that passes through nginx. The link must stay up with the
-// setting that grpctransport documents, and be reset without it. .ci/proxies sets up the environment.
+// setting that grpctransport documents, and be reset without it. "make servers ONLY=proxies" sets up the environment.
 func TestLinkBehindNginx(t *testing.T) {
 	for _, setting := range []string{"client_max_body_size 0;", ""} {
 		t.Run(setting, func(t *testing.T) {

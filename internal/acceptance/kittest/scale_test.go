@@ -119,7 +119,7 @@ func runFixtures(t *testing.T, n int) {
 	}
 }
 
-// TestLargeSuite runs each shape once. It is small unless -size says otherwise, and .ci/released/kit checks its CPU time.
+// TestLargeSuite runs each shape once. It is small unless -size says otherwise.
 func TestLargeSuite(t *testing.T) {
 	t.Run("fixtures", func(t *testing.T) { runFixtures(t, *suiteSize) })
 	for _, shape := range networkShapes {

@@ -85,7 +85,7 @@ func network(t *testing.T, n int, seed uint64, span time.Duration) func(w *simho
 	}
 }
 
-// TestReplay checks that a seed gives the same run on one and two processors. .ci/full compares the
+// TestReplay checks that a seed gives the same run on one and two processors. "make kit ONLY=replays" compares the
 // traces that it prints with and without the race detector. GRAPEVINE_FULL=1 adds larger networks.
 func TestReplay(t *testing.T) {
 	type size struct {

@@ -1,4 +1,4 @@
-// Package fipsonly_test needs GOEXPERIMENT=boringcrypto. Run it with ".ci/full platforms".
+// Package fipsonly_test needs GOEXPERIMENT=boringcrypto. Run it with "make modules ONLY=platforms".
 package fipsonly_test
 
 import (

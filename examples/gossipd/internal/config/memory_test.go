@@ -42,8 +42,8 @@ func TestMemoryHigh(t *testing.T) {
 	}
 }
 
-// TestAddressSpace checks that the heap of a 32-bit process fits into 2 GiB, whatever memory it finds. ".ci/full
-// platforms" runs it on such a platform.
+// TestAddressSpace checks that the heap of a 32-bit process fits into 2 GiB, whatever memory it finds. "make modules
+// ONLY=platforms" runs it on such a platform.
 func TestAddressSpace(t *testing.T) {
 	fits := func(m memoryLimit) bool { return 0 < m.heap && m.heap < 2<<30 }
 	for _, m := range []memoryLimit{{}, limitOf(8<<30, "machine")} {

@@ -23,7 +23,7 @@ import (
 // until there are 10 and then 40 runs of each, and the verdict is on all of them. A fault that memberlist never has counts
 // even once. One that it has by chance counts if the bridge has it more often, by at least half of the runs.
 func TestPlans(t *testing.T) {
-	n, first := 4, uint64(1798450000000) // ".ci/full bridge_plans" draws new seeds
+	n, first := 4, uint64(1798450000000) // "make search ONLY=bridge_plans SEED=new" draws new seeds
 	if testing.Short() {
 		n = 1
 	}
