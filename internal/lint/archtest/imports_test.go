@@ -59,8 +59,8 @@ var forbidden = []struct {
 		why: "plugins are independent of each other",
 	},
 	{
-		from: `\./transport/msgtransport`, to: drivers + `|` + library, exceptTo: `\./transport/streamtransport`,
-		why: "msgtransport builds only on streamtransport and the standard library",
+		from: `\./transport/msgtransport`, to: drivers + `|` + library, exceptTo: `\./transport/streamtransport|golang.org/x/text/.*`,
+		why: "msgtransport builds only on streamtransport, the standard library, and the text decoder of package transport",
 	},
 	{
 		from: `.*`, exceptFrom: users, to: `\./transport/msgtransport`,
