@@ -25,8 +25,8 @@ generate: ## regenerate the protobuf code and the mocks
 pin: ## as a maintainer, make the nested modules require the current code, and commit that
 	.ci/pin -a
 
-release-check: check ## run make check, and then every target
-	@$(run) all
+release-check: check ## run make check, and then the parts that a release must pass
+	@$(run) release
 
 release: ## prepare a release, as in make release VERSION=v0.1.0
 	.ci/release $(VERSION)
