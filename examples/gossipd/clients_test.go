@@ -89,7 +89,7 @@ func TestClientsSkipStaleValue(t *testing.T) {
 		case r.URL.Path == "/v1/infos":
 			fmt.Fprintln(w, "[]")
 		case r.URL.Path == "/v1/status":
-			fmt.Fprintln(w, `{"ready": true}`)
+			fmt.Fprintln(w, `{"ready": true, "safe": true}`)
 		}
 	}))
 	t.Cleanup(gossipd.Close)

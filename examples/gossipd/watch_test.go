@@ -173,7 +173,7 @@ func flakyAPI(t *testing.T) *process {
 	var watches atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/v1/status" {
-			fmt.Fprintln(w, `{"ready": true}`)
+			fmt.Fprintln(w, `{"ready": true, "safe": true}`)
 			return
 		}
 		n, keys := watches.Add(1), []string{"kept", "new"}
