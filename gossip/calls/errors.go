@@ -26,8 +26,8 @@ var (
 	// them, so the member is another implementation of the protocol, or a descriptor that a program has published.
 	ErrUnsupported = errors.New("calls: member does not support calls")
 
-	// ErrDialOnly means that the member sets [gossip.Config.DialOnly], and that it or its hubs do not offer to route
-	// calls. As with ErrUnsupported, they are then not nodes of this library.
+	// ErrDialOnly is [gossip.ErrDialOnly]. No call returns it, because a call reaches a member that sets
+	// [gossip.Config.DialOnly] through one of its hubs, and fails with ErrUnreachable if there is none.
 	ErrDialOnly = gossip.ErrDialOnly
 
 	// ErrUnreachable means that the connection to the member could not be opened, was refused or was lost. The error
