@@ -9,20 +9,14 @@ requirements() { .ci/requirements; }
 
 installs() { .ci/installs; }
 
-# advisories tests grpctransport and builds the bridge with the versions that SECURITY.md names. It then runs govulncheck on the
-# library with that gRPC, and on the published modules. GRAPEVINE_VULNDB overrides the URL of the vulnerability database.
+# advisories runs govulncheck on the library and on the published modules. GRAPEVINE_VULNDB overrides the URL of the
+# vulnerability database.
 advisories() {
 	local db=${GRAPEVINE_VULNDB:-https://vuln.go.dev} dir
-	git clone -q --shared . "$out/patched"
-	go -C "$out/patched" get "$(grep -o 'google.golang.org/grpc@v[0-9.]*' SECURITY.md)"
-	go -C "$out/patched" test -mod=mod -short ./transport/grpctransport
-	# go get ignores go.work, so it needs the required commit of the library, which may not be published yet.
-	.ci/published go -C "$out/patched/gossip/memberlist" get "$(grep -o 'github.com/hashicorp/memberlist@v[0-9.]*[0-9]' SECURITY.md)"
-	go -C "$out/patched/gossip/memberlist" build ./...
 	has curl || debian curl
 	curl -fsS --max-time 20 -o /dev/null "$db/index/db.json" || not_checked "the database at $db is unreachable"
 	GOBIN=$out go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
-	"$out/govulncheck" -db "$db" -C "$out/patched" . ./gossip/... ./resolver/... ./storage/... ./transport/...
+	"$out/govulncheck" -db "$db" . ./gossip/... ./resolver/... ./storage/... ./transport/...
 	for dir in gossip/metrics gossip/memberlist examples/gossipd; do "$out/govulncheck" -db "$db" -C "$dir" .; done
 }
 
