@@ -217,7 +217,7 @@ func originsError(owner string, limit int) error {
 
 // An Attempt describes a failure to link to an address, or a failure of a Resolver.
 type Attempt struct {
-	Addr     transport.Addr // the dialed address; zero if a Resolver failed
+	Addr     transport.Addr // the dialed address, without the secrets of a URL; zero if a Resolver failed
 	Resolver string         // the failed Resolver, such as "resolver 0" for Config.Resolvers[0]; empty for a dial
 	Node     NodeID         // the node that was expected at Addr; 0 in Status.Attempts
 	At       time.Time      // time of the failure, according to the node's clock

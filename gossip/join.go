@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -46,7 +47,7 @@ func (g *Gossip) Join(ctx context.Context, addrs ...transport.Addr) (Peer, error
 		if err == nil {
 			return peer, nil
 		}
-		errs = append(errs, fmt.Errorf("join %v: %w", addr, err))
+		errs = append(errs, fmt.Errorf("join %s: %w", redact.URL(addr.String()), err))
 		if contexts.Err(ctx) != nil || errors.Is(err, ErrStopped) {
 			break
 		}

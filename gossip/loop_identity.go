@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/printable"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -173,6 +174,6 @@ func (i *identity) duplicateError(addr wire.Addr) error {
 			ErrDuplicateNodeID, i.self(), quoted(i.cfg.Name))
 	}
 	return fmt.Errorf("%w: %d is already in use by the process %sat %v; this is the process %sat %v",
-		ErrDuplicateNodeID, i.self(), quotedName(i.nameOf(addr)), printable.String(addr.Address),
+		ErrDuplicateNodeID, i.self(), quotedName(i.nameOf(addr)), printable.String(redact.URL(addr.Address)),
 		quotedName(i.cfg.Name), i.addr)
 }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/printable"
 )
 
 // This file reports that two other processes have one ID. They normally settle that between themselves. But if neither has
@@ -54,7 +53,7 @@ func (l *loop) checkRival(k *link) {
 			Text:  "duplicate node ID: two other processes use it",
 			Peer:  nodelog.Peer{NodeID: uint64(peer.node), Name: peer.name, Addr: peer.addr},
 			Args: []any{
-				"other", printable.String(k.addr.String()),
+				"other", nodelog.Shown(k.addr),
 				"hint", "the cluster may be split between them; give each its own ID, and give hubs each other as seeds",
 			},
 		})

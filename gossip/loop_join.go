@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -278,7 +279,8 @@ func (s *isolation) failures() (all []Attempt) {
 	for _, a := range slices.Backward(s.attempts.all) {
 		// Start one second before the isolation began, to include the failure that closed the last link.
 		if a.at >= s.since-int64(time.Second) {
-			add(Attempt{Addr: a.addr}, a.at, a.err)
+			shown := transport.MakeAddr(a.addr.Network(), redact.URL(a.addr.String())).WithServerName(a.addr.ServerName())
+			add(Attempt{Addr: shown}, a.at, a.err)
 		}
 	}
 

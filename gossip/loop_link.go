@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -91,8 +92,8 @@ func (l *links) serve(k *link) {
 	k.openedAt = l.now().Mono
 	l.open[k.id] = k
 
-	l.jobs.Spawn("read from "+k.addr.String(), func() { l.read(k) })
-	name := "write to " + k.addr.String()
+	l.jobs.Spawn("read from "+redact.URL(k.addr.String()), func() { l.read(k) })
+	name := "write to " + redact.URL(k.addr.String())
 	write := func() { l.write(k) }
 	k.out.startWriter = func() { l.jobs.Spawn(name, write) }
 	if l.jobs.Scheduler != nil {
@@ -151,7 +152,7 @@ func (l *links) close(id core.LinkID) {
 
 // closeNow closes the connection of k. It does so on a new goroutine, because Close may block.
 func (l *links) closeNow(k *link) {
-	l.jobs.Spawn("close link to "+k.addr.String(), func() { k.conn.Close() })
+	l.jobs.Spawn("close link to "+redact.URL(k.addr.String()), func() { k.conn.Close() })
 }
 
 // closed removes k after its reader has exited with err, and tells the core that the link is down.

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -82,7 +83,7 @@ func (d *dials) dial(to core.Dial) {
 	}
 
 	addr := d.resolvers.WithServerName(to.Addr)
-	d.jobs.Spawn("dial "+k.addr.String(), func() {
+	d.jobs.Spawn("dial "+redact.URL(k.addr.String()), func() {
 		var conn *remote.Link
 		err := callout.ErrGoexit
 		defer func() {
@@ -96,6 +97,7 @@ func (d *dials) dial(to core.Dial) {
 			}
 		}()
 		conn, err = d.transport.Dial(ctx, addr)
+		err = redact.Error(err, addr.String())
 	})
 }
 

@@ -1,6 +1,7 @@
 package resolver
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,7 +65,7 @@ func (o *Options) dnsResolver() *net.Resolver {
 func DNS(hostport string, opts *Options) (Resolver, error) {
 	l := list{opts: opts}
 	if err := l.add("dns=" + hostport); err != nil {
-		return nil, fmt.Errorf("resolver for DNS name %q: %w", hostport, err)
+		return nil, invalid("resolver for DNS name", hostport, err)
 	}
 	return l.resolver(opts), nil
 }
@@ -79,7 +80,7 @@ func DNS(hostport string, opts *Options) (Resolver, error) {
 func SRV(name string, opts *Options) (Resolver, error) {
 	r, err := newSRV(name, opts)
 	if err != nil {
-		return nil, fmt.Errorf("resolver for SRV name %q: %w", name, err)
+		return nil, invalid("resolver for SRV name", name, err)
 	}
 	return r, nil
 }
@@ -88,8 +89,11 @@ func newSRV(service string, opts *Options) (Resolver, error) {
 	switch {
 	case service == "":
 		return nil, errors.New("empty name")
-	case strings.ContainsFunc(service, func(c rune) bool { return c == ':' || c == '=' || c == '/' || unicode.IsSpace(c) }):
+	case strings.ContainsFunc(service, func(c rune) bool { return strings.ContainsRune(":=/@?", c) || unicode.IsSpace(c) }):
 		return nil, errors.New("want a name such as _gossip._tcp.db.example, without a port: the SRV records supply the ports")
+	}
+	if err := cmp.Or(checkExpanded(service), checkHost(service)); err != nil {
+		return nil, err
 	}
 	return Func(func(ctx context.Context) ([]transport.Addr, error) {
 		targets, err := lookup.SRV(ctx, opts.dnsResolver(), service)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -34,24 +35,37 @@ const requestTimeout = 10 * time.Second
 func HTTP(address string, opts *Options) (Resolver, error) {
 	r, err := newHTTP(address, opts)
 	if err != nil {
-		return nil, fmt.Errorf("resolver for HTTP server %q: %w", address, err)
+		return nil, invalid("resolver for HTTP server", withScheme(address), err)
 	}
 	return r, nil
 }
 
-func newHTTP(address string, opts *Options) (Resolver, error) {
-	if !strings.Contains(address, "://") {
-		address = "http://" + address
+// withScheme returns address as a URL, whose scheme is http unless it has one.
+func withScheme(address string) string {
+	if scheme, _, ok := strings.Cut(address, "://"); ok && !strings.ContainsAny(scheme, ":/?@") {
+		return address
 	}
+	return "http://" + address
+}
+
+func newHTTP(address string, opts *Options) (Resolver, error) {
+	address = withScheme(address)
 	u, err := url.Parse(address)
 	switch {
-	case err != nil:
-		return nil, errors.Unwrap(err) // drop the url.Error, because the caller's message already quotes the URL
+	case err != nil: // its text may quote a part of the password
+		return nil, errors.New("invalid URL: check its host and port, and percent-encode special characters")
 	case u.Scheme != "http" && u.Scheme != "https":
 		return nil, fmt.Errorf("scheme %q is neither http nor https", u.Scheme)
 	case u.Hostname() == "":
 		return nil, errors.New("no host")
 	}
+	// An unescaped '/', '?' or '#' ends a password or a token early, and its start is then taken for the host or the port.
+	_, rest, _ := strings.Cut(address, "://")
+	isAmbiguous := strings.ContainsAny(rest[:strings.LastIndex(rest, "@")+1], "/?#")
+	if err := checkHost(u.Hostname()); err != nil && !isAmbiguous {
+		return nil, err
+	}
+	shown := redact.URL(address)
 	var client http.Client
 	if opts != nil && opts.Client != nil {
 		client = *opts.Client
@@ -71,15 +85,19 @@ func newHTTP(address string, opts *Options) (Resolver, error) {
 			}
 		}
 		l, err := get(ctx, &client, u, opts)
+		if err != nil && isAmbiguous {
+			err = errors.New("the request has failed, but its error is hidden because the URL has an ambiguous '@': " +
+				"percent-encode special characters")
+		}
 		if err != nil && proxy != "" {
 			err = fmt.Errorf("through the proxy %s: %w", proxy, err)
 		}
 		if err != nil {
-			return nil, wrapContextErr(ctx, fmt.Errorf("get %s: %w", u.Redacted(), err))
+			return nil, wrapContextErr(ctx, fmt.Errorf("get %s: %w", shown, redact.Error(err)))
 		}
 		addrs, err := l.resolve(ctx, opts)
 		if err != nil {
-			return nil, fmt.Errorf("%s: %w", u.Redacted(), err)
+			return nil, fmt.Errorf("%s: %w", shown, err)
 		}
 		return addrs, nil
 	}), nil
@@ -98,7 +116,7 @@ func newTransport(proxy *string) http.RoundTripper {
 			u, err := choose(r)
 			*proxy = ""
 			if u != nil {
-				*proxy = u.Redacted()
+				*proxy = redact.URL(u.String())
 			}
 			return u, err
 		}
@@ -121,7 +139,7 @@ func checkRedirect(to *http.Request, via []*http.Request) error {
 	case len(via) >= 10:
 		return errors.New("stopped after 10 redirects")
 	case !strings.EqualFold(to.URL.Hostname(), from.Hostname()), from.Scheme == "https" && to.URL.Scheme != "https":
-		return fmt.Errorf("redirect to %s refused", to.URL.Redacted())
+		return fmt.Errorf("redirect to %s refused", redact.URL(to.URL.String()))
 	}
 	return nil
 }

@@ -137,7 +137,7 @@ func TestHTTPProxy(t *testing.T) {
 	http.DefaultTransport = &http.Transport{
 		Proxy: http.ProxyURL(&url.URL{Scheme: "http", Host: proxy, User: url.UserPassword("user", "secret")})}
 	wantSet(t, parse(t, "http-lb=lb.test/peers"), transport.MakeAddr("tcp", "10.0.0.1:1"))
-	err := wantError(t, parse(t, "http-lb=lb.test/"), "get http://lb.test/: through the proxy http://user:xxxxx@"+proxy+": status 503")
+	err := wantError(t, parse(t, "http-lb=lb.test/"), "get http://lb.test/: through the proxy http://xxxxx@"+proxy+": status 503")
 	if strings.Contains(err.Error(), "secret") {
 		t.Errorf("%v: the error shows the password", err)
 	}

@@ -15,6 +15,7 @@ import (
 	textunicode "golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -41,9 +42,12 @@ type name struct {
 // add parses spec and adds it to the list. The spec has the syntax of [Parse], and must be a bare address, an
 // address in the network of Options.Own, or of kind tcp, unix, lb or dns.
 func (l *list) add(spec string) error {
+	if err := checkExpanded(spec); err != nil {
+		return err
+	}
 	if addr, ok := l.opts.ownNetwork(spec); ok && addr.Network() != "tcp" { // a TCP address is checked below
 		l.addrs = append(l.addrs, addr)
-		return nil
+		return l.opts.checkOwn(addr.String())
 	}
 	kind, address, ok := strings.Cut(spec, "=")
 	if !ok {
@@ -53,7 +57,13 @@ func (l *list) add(spec string) error {
 			kind, address, ok = "unix", path, true
 		}
 	}
+	// This case comes first, because the other errors quote parts of spec.
+	if kind != "unix" && (strings.Contains(spec, "://") || redact.URL(spec) != spec) {
+		return fmt.Errorf("%w%s", errURL, l.opts.ownForm())
+	}
 	switch {
+	case kind != "unix" && strings.ContainsAny(spec, ",;"):
+		return errList
 	case strings.Contains(address, "="):
 		return errors.New(`more than one "="`)
 	case address == "":
@@ -66,6 +76,9 @@ func (l *list) add(spec string) error {
 	}
 	address = addPort(address, l.opts.port())
 	host, port, err := splitHostPort(address)
+	if err == nil && kind != "tcp" { // a transport with its own dialer may know other names than DNS does
+		err = checkHost(host)
+	}
 	if err != nil {
 		return fmt.Errorf("%w%s", err, l.opts.ownForm())
 	}
@@ -163,10 +176,10 @@ func (l *list) addEntry(spec string) error {
 	case spec == "":
 		return nil
 	case len(spec) > maxAddress:
-		return fmt.Errorf("%.40q…: more than %d bytes", spec, maxAddress)
+		return fmt.Errorf("%.40q…: more than %d bytes", redact.URL(spec), maxAddress)
 	}
 	if err := l.add(spec); err != nil {
-		return fmt.Errorf("%q: %w", spec, err)
+		return fmt.Errorf("%q: %w", redact.URL(spec), err)
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ func TestPort(t *testing.T) {
 		{spec: "[::1", err: "missing ']' in address"},
 		{spec: "[lb.test]", err: "missing port"},
 		{spec: "lb.test::1", err: "too many colons"},
-		{spec: "http://lb.test", err: `port "//lb.test" is not a number`},
+		{spec: "http://lb.test", err: "this is a URL"},
 	} {
 		if c.err != "" {
 			for _, opts := range []*resolver.Options{nil, opts} {

@@ -30,6 +30,7 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -136,8 +137,12 @@ var ErrKind = errors.New("unknown kind")
 // Parse does no I/O, so a name or file that does not exist is reported only by Resolve. An empty host means the
 // local machine, as it does for [net.Dial], but kind dns requires a host.
 //
-// Parse returns an error that quotes spec if the address is empty, a required port is missing, or there is a second
-// "=" outside a file path or URL. If the kind is not listed above, the error wraps [ErrKind].
+// The error for an invalid spec wraps gossip.ErrConfig, and also [ErrKind] if the kind is not listed above. A spec is invalid
+// if its address is empty, a required port is missing, or there is a second "=" outside a file path or URL. So is one that
+// can never resolve, such as the list "a,b", the unexpanded variable "${SEEDS}", or a host that is not a possible DNS name.
+// Kind tcp accepts other hosts too, for a transport with its own dialer.
+//
+// No error of this package quotes the user name, password or query of a URL.
 func Parse(spec string) (Resolver, error) { return ParseWith(spec, nil) }
 
 // ParseWith is like [Parse] but takes options. If Options.Port is set, it is the default port, and an address may
@@ -151,7 +156,7 @@ func Parse(spec string) (Resolver, error) { return ParseWith(spec, nil) }
 func ParseWith(spec string, opts *Options) (Resolver, error) {
 	r, err := parse(spec, opts)
 	if err != nil {
-		return nil, fmt.Errorf("parse resolver %q: %w", spec, err)
+		return nil, invalid("parse resolver", spec, err)
 	}
 	return r, nil
 }
@@ -187,11 +192,17 @@ func (o *Options) ownForm() string {
 	if o == nil || o.Own.IsZero() || o.Own.Network() == "tcp" || o.Own.Network() == "unix" {
 		return ""
 	}
-	return fmt.Sprintf("; write an address for this node's transport like its own, %q", o.Own.Network()+":"+o.Own.String())
+	return fmt.Sprintf("; write an address for this node's transport like its own, %q", redact.URL(o.Own.Network()+":"+o.Own.String()))
 }
 
 func parse(spec string, opts *Options) (Resolver, error) {
+	if err := checkExpanded(spec); err != nil {
+		return nil, err
+	}
 	if addr, ok := opts.ownNetwork(spec); ok {
+		if err := opts.checkOwn(addr.String()); err != nil {
+			return nil, err
+		}
 		return Static(addr), nil
 	}
 	kind, address, _ := strings.Cut(spec, "=")
@@ -199,6 +210,8 @@ func parse(spec string, opts *Options) (Resolver, error) {
 	case address == "":
 	case kind == "srv":
 		return newSRV(address, opts)
+	case kind == "file" && strings.Contains(address, "://"):
+		return nil, errURL
 	case kind == "file":
 		return File(address, opts), nil
 	case kind == "http-lb":

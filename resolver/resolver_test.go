@@ -102,7 +102,7 @@ func TestParseErrors(t *testing.T) {
 		{spec: "http-lb=", want: "empty address"},
 		{spec: "http-lb=ftp://host/peers", want: `scheme "ftp"`},
 		{spec: "http-lb=/peers", want: "no host"},
-		{spec: "http-lb=host:x/peers", want: `invalid port ":x"`},
+		{spec: "http-lb=host:x/peers", want: "check its host and port"},
 		{spec: "host", want: "missing port in address"},
 		{spec: "tcp=::1", want: "too many colons in address"},
 		{spec: "[::1]", want: "missing port in address"},
@@ -112,7 +112,7 @@ func TestParseErrors(t *testing.T) {
 		{spec: "host:-1", want: `port "-1" is not a number`},
 		{spec: "host:http", want: `port "http" is not a number`},
 		{spec: " host:1", want: `space in host " host"`},
-		{spec: "http://host:80", want: "too many colons in address"},
+		{spec: "http://host:80", want: "this is a URL"},
 	} {
 		r, err := resolver.Parse(c.spec)
 		if err == nil {

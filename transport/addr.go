@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/redact"
 )
 
 // Addr is the address of a node. It consists of a network, such as "tcp" or "unix", and an address in that network,
@@ -45,10 +47,10 @@ func ParseAddr(text string) (Addr, error) {
 	network, address, ok := strings.Cut(text, ":")
 	a := MakeAddr(network, address)
 	if !ok {
-		return Addr{}, fmt.Errorf("parse address %q: no network", text)
+		return Addr{}, fmt.Errorf("parse address %q: no network", redact.URL(text))
 	}
 	if err := a.check(); err != nil {
-		return Addr{}, fmt.Errorf("parse address %q: %w", text, err)
+		return Addr{}, fmt.Errorf("parse address %q: %w", redact.URL(text), err)
 	}
 	return a, nil
 }
@@ -72,7 +74,7 @@ func (a Addr) MarshalText() ([]byte, error) {
 		return nil, nil
 	}
 	if err := a.check(); err != nil {
-		return nil, fmt.Errorf("marshal address %q of network %q: %w", a.address, a.network, err)
+		return nil, fmt.Errorf("marshal address %q of network %q: %w", redact.URL(a.address), a.network, err)
 	}
 	return []byte(a.network + ":" + a.address), nil
 }

@@ -31,7 +31,7 @@ func TestRunErrors(t *testing.T) {
 		{"--cluster=demo --keep=a: --advertise=b --log-format=xml", []string{ // several errors are reported together
 			"--advertise: ", "use HOST:PORT", "--keep requires --store", `invalid --log-format "xml": use text or json`,
 		}},
-		{"--cluster=demo --seeds=a:1;b:1", []string{`"a:1;b:1": too many colons in address: check --seeds, and separate multiple seeds with commas`}},
+		{"--cluster=demo --seeds=a:1;b:1", []string{`"a:1;b:1": this is a list: write each address as a separate seed: check --seeds, and separate multiple seeds with commas`}},
 		{"--cluster=demo --dns-server=ns.example", []string{"not an ip:port", `see "gossipd run --help"`}},
 		{"--cluster=demo --tls-names=a", []string{"--tls-names requires TLS"}},
 		{"--cluster=demo --tls-server-name=a", []string{"--tls-server-name requires TLS"}},

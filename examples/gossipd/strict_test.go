@@ -101,3 +101,15 @@ func TestDoubtfulKeysAreReported(t *testing.T) {
 		}
 	}
 }
+
+func TestSeedSecretsAreNotQuoted(t *testing.T) {
+	for _, seeds := range []string{
+		"redis://ann:S3CRET@host", "http-lb=http://ann:S3CRET,S3CRET,S3CRET@host/peers", "http-lb=host/peers?token=a,S3CRET",
+		"http-lb=http://ann:a$S3CRET@host/peers",
+	} {
+		out, err := gossipd(t, "unix:"+testenv.SocketDir(t)+"/api", "", "run", "--check", "--strict", "--cluster=demo", "--seeds="+seeds)
+		if text := out + errorText(err); !strings.Contains(text, "--seeds") || strings.Contains(text, "S3CRET") {
+			t.Errorf("--seeds=%s: %q, want an error about the flag without the secret", seeds, text)
+		}
+	}
+}

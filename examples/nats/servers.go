@@ -75,7 +75,7 @@ func (s *servers) chooseStore(ctx context.Context, out io.Writer, redisURL strin
 	}
 	options, err := redis.ParseURL(redisURL)
 	if err != nil {
-		return fmt.Errorf("-redis: %w", err)
+		return errors.New("-redis: invalid URL: check its scheme, its database number and its parameters") // err may quote a parameter
 	}
 	options.ContextTimeoutEnabled = true // for the ping
 	logging.Disable()                    // the client would log the errors that it also returns

@@ -21,6 +21,7 @@ package websocket
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -69,11 +70,9 @@ var (
 // Without Options.Keys or Options.AllowPlaintext, the error wraps gossip.ErrConfig.
 func New(address string, opts *Options) (*Transport, error) {
 	u, err := url.Parse(address)
-	if err != nil {
-		return nil, err
-	}
-	if u.Scheme != "ws" && u.Scheme != "wss" || u.Host == "" {
-		return nil, fmt.Errorf("%q is not a URL of the form ws://host/path or wss://host/path", address)
+	if err != nil || u.Scheme != "ws" && u.Scheme != "wss" || u.Host == "" || u.User != nil {
+		// All members learn the address, so it must have no password. The error does not quote it for the same reason.
+		return nil, errors.New("the address is not a URL of the form ws://host/path or wss://host/path; pass any credentials in Options.Header")
 	}
 	addr, err := transport.ParseAddr(address)
 	if err != nil {

@@ -77,9 +77,9 @@ func open(t *testing.T, url string, opts *websocket.Options) *websocket.Transpor
 }
 
 func TestNewRefuses(t *testing.T) {
-	for _, url := range []string{"", "wss:", "wss:///gossip", "https://host/gossip", "host:80", "ws://%zz"} {
-		if _, err := websocket.New(url, nil); err == nil || !strings.Contains(err.Error(), url) {
-			t.Errorf("New(%q): %v, want an error with the URL", url, err)
+	for _, url := range []string{"", "wss:", "wss:///gossip", "https://host/gossip", "host:80", "ws://%zz", "ws://ann:secret@host"} {
+		if _, err := websocket.New(url, nil); err == nil || !strings.Contains(err.Error(), "not a URL") || strings.Contains(err.Error(), "secret") {
+			t.Errorf("New(%q): %v, want an error about the URL that does not quote it", url, err)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -35,7 +36,7 @@ type Broker struct {
 	//
 	// The context has no deadline. It is canceled when the transport gives up the attempt, or just before it calls Close, so
 	// it also serves the goroutines of the connection. If Connect returns an error, it must release what it has acquired,
-	// because the Conn is ignored. The error appears in the node's log, so it should not contain a password.
+	// because the Conn is ignored. The error appears in the node's log, without the user, password and query of any URL in it.
 	Connect func(ctx context.Context, inbox string, deliver func(message []byte)) (Conn, error)
 
 	// MaxMessage is the size in bytes of the largest message that Publish can send, from 512 bytes to 16 MiB. Zero means
@@ -80,7 +81,7 @@ type Conn interface {
 func Listen(ctx context.Context, addr transport.Addr, b Broker, opts *streamtransport.Options) (*streamtransport.Transport, error) {
 	t, err := listen(ctx, addr, b, opts)
 	if err != nil {
-		return nil, fmt.Errorf("listen for gossip as %q: %w", addr.Network()+":"+addr.String(), err)
+		return nil, fmt.Errorf("listen for gossip as %q: %w", addr.Network()+":"+redact.URL(addr.String()), err)
 	}
 	return t, nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/callout"
+	"github.com/grapevine-go/grapevine/internal/redact"
 )
 
 // This file finds out whether the broker closes a node's usual connection when its listener connects. See "The lobby" in DESIGN.md.
@@ -145,7 +146,7 @@ func (l *lobby) echoes(li *listener, conn Conn, stamp uint64, pause time.Duratio
 	beacon := message{kind: kindPing, isHidden: true, from: l.id, stamp: stamp, name: l.e.name}
 	for i := 0; i < trialBeacons && li.ctx.Err() == nil; i++ {
 		ctx, cancel := context.WithTimeout(li.ctx, minAnswerTimeout) // closing the connection releases a call that blocks
-		err := callout.Await(ctx, "Conn.Publish", func() error { return conn.Publish(lobbyInbox, beacon.encode()) }, nil)
+		err := redact.Error(callout.Await(ctx, "Conn.Publish", func() error { return conn.Publish(lobbyInbox, beacon.encode()) }, nil))
 		cancel()
 		if err != nil {
 			return false

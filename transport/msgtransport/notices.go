@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -107,11 +108,7 @@ func (e *endpoint) reportUnheard(err error, now instant) {
 func (e *endpoint) reportUnusable(to transport.Addr, err error) {
 	if len(e.unusable) < maxUnusable && !slices.Contains(e.unusable, to) {
 		e.unusable = append(e.unusable, to)
-		shown := to.String()
-		if strings.Contains(shown, "@") { // probably the broker's URL, with a password
-			shown = "…" + shown[strings.LastIndex(shown, "@"):]
-		}
-		e.notify(notice(unusableText, fmt.Errorf("%q: %w", shown, err)))
+		e.notify(notice(unusableText, fmt.Errorf("%q: %w", redact.URL(to.String()), err)))
 	}
 }
 

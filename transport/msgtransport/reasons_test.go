@@ -168,7 +168,7 @@ func TestSeedsFileNamesInboxes(t *testing.T) {
 	})
 }
 
-// A released program may list such seeds, so they do not fail the start unless they did before.
+// Some of these seeds fail the start. Only the transport can judge the others, and it logs them.
 func TestUnusableSeedShowsTheRightForm(t *testing.T) {
 	dnstest.Start(t) // knows no name
 	for seed, want := range map[string]string{
@@ -276,4 +276,16 @@ func TestSeedWithPasswordIsNotQuoted(t *testing.T) {
 			t.Errorf("the warnings are %s, want the host without the password", lines)
 		}
 	})
+}
+
+func TestBrokerURLIsNotQuoted(t *testing.T) {
+	const url = "redis://ann:secret@host:6379?token=secret"
+	cause := errors.New("cannot reach " + url)
+	broker := msgtransport.Broker{Connect: func(context.Context, string, func([]byte)) (msgtransport.Conn, error) { return nil, cause }}
+	for _, name := range []string{"n0", url[len("redis:"):]} {
+		_, err := msgtransport.Listen(t.Context(), addr(name), broker, nil)
+		if text := fmt.Sprint(err); !strings.Contains(text, "@host") || strings.Contains(text, "secret") {
+			t.Errorf("Listen as %q = %v, want the host without the secrets", name, err)
+		}
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/callout"
+	"github.com/grapevine-go/grapevine/internal/redact"
 )
 
 const (
@@ -140,7 +141,7 @@ func (e *endpoint) connectTo(ctx context.Context, inbox string, deliver func([]b
 	if conn != nil && callout.IsMistake(err) { // Connect has succeeded, but has returned a nil pointer as its error
 		_ = call("Conn.Close", conn.Close)
 	}
-	return nil, fmt.Errorf("connect to the broker: %w", err)
+	return nil, fmt.Errorf("connect to the broker: %w", redact.Error(err))
 }
 
 // call calls a method of the adapter, and turns a panic, runtime.Goexit or a nil pointer as an error into an error.
@@ -170,7 +171,7 @@ func (s *session) publish(conn Conn) error {
 			s.e.deliver(s, out.data)
 			continue
 		}
-		err := callout.Vet("Conn.Publish", conn.Publish(out.inbox, out.data))
+		err := redact.Error(callout.Vet("Conn.Publish", conn.Publish(out.inbox, out.data)))
 		switch {
 		case out.isLobby:
 			s.lobbyPublished(out.inbox, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/printable"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -58,21 +59,24 @@ type Peer struct {
 	Addr   transport.Addr
 }
 
+// Shown returns an address as it appears in a message. A seed may be a URL with a password, and a peer may advertise any text.
+func Shown(a transport.Addr) string { return printable.String(redact.URL(a.String())) }
+
 // String describes p for a message, as gossip.Peer does.
 func (p Peer) String() string {
 	switch {
 	case p.NodeID == 0 && p.Addr.IsZero(): // an anonymous client of the unary RPC
 		return "peer"
 	case p.NodeID == 0:
-		return "peer at " + printable.String(p.Addr.String())
+		return "peer at " + Shown(p.Addr)
 	case p.Addr.IsZero() && p.Name == "":
 		return fmt.Sprintf("node %d", p.NodeID)
 	case p.Addr.IsZero():
 		return fmt.Sprintf("node %d %q", p.NodeID, p.Name)
 	case p.Name == "":
-		return fmt.Sprintf("node %d at %s", p.NodeID, printable.String(p.Addr.String()))
+		return fmt.Sprintf("node %d at %s", p.NodeID, Shown(p.Addr))
 	}
-	return fmt.Sprintf("node %d %q at %s", p.NodeID, p.Name, printable.String(p.Addr.String()))
+	return fmt.Sprintf("node %d %q at %s", p.NodeID, p.Name, Shown(p.Addr))
 }
 
 // Locate records the source position of the code that reported e, which is the caller of Locate's caller. It does
@@ -101,7 +105,7 @@ func (e *Event) log(logger *slog.Logger) {
 		if e.Peer.Name != "" {
 			record.Add("name", e.Peer.Name)
 		}
-		record.Add("addr", e.Peer.Addr.String())
+		record.Add("addr", redact.URL(e.Peer.Addr.String()))
 	}
 	if !e.From.IsZero() {
 		record.Add("from", e.From.String())

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -70,7 +71,7 @@ func (s *resolverState) update(addrs []transport.Addr, err error, now int64) (mo
 	} else if err == nil {
 		s.dialerResolves = false
 	}
-	s.lastErr = err
+	s.lastErr = redact.Error(err)
 	if err != nil {
 		if s.succeeded || !errors.As(err, &failed) {
 			return false

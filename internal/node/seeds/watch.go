@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -71,7 +72,7 @@ func (r *Finder) runWatch(s *resolverState, watcher resolver.Watcher) {
 		w.backoff = backoff.New(time.Second, maxWatchBackoff).After(w.backoff)
 		r.cfg.Errors.Add(1)
 		r.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: watchFailed, Variant: s.name,
-			Args: []any{"resolver", s.name, "retry", w.backoff}, Err: err})
+			Args: []any{"resolver", s.name, "retry", w.backoff}, Err: redact.Error(err)})
 		r.cfg.Jobs.After(w.backoff, func() { r.runWatch(s, watcher) })
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/printable"
+	"github.com/grapevine-go/grapevine/internal/redact"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -57,12 +58,13 @@ func Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 }
 
 // DialError prefixes an error from a transport's Dial with "dial" and the address, unless package net has already
-// done so.
+// done so. It removes the secrets of an address that is a URL.
 func DialError(to transport.Addr, err error) error {
+	err = redact.Error(err, to.String())
 	if strings.HasPrefix(err.Error(), fmt.Sprintf("dial %s %s: ", to.Network(), to)) {
 		return printable.Error(err)
 	}
-	return printable.Error(fmt.Errorf("dial %s: %w", to, err)) // the address, a status or a certificate comes from a peer
+	return printable.Error(fmt.Errorf("dial %s: %w", redact.URL(to.String()), err)) // the address, a status or a certificate comes from a peer
 }
 
 // IsTemporary reports whether an error from a listener's Accept is worth retrying.

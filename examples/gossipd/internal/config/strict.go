@@ -31,6 +31,9 @@ func doubtsAbout(setting, name, value string) []doubt {
 	if variable == "" && name != "keep" && name != "protect-deletions" { // a key prefix may start with a dollar sign, as in $SYS
 		variable = bareVariable.FindString(value)
 	}
+	if variable != "" && name == "seeds" && strings.ContainsAny(value, "@?") {
+		variable = "a variable" // the match may be a part of a password
+	}
 	switch {
 	case variable != "":
 		return []doubt{{setting, fmt.Sprintf("contains %s, but gossipd does not expand variables: replace it with its value", variable)}}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -52,6 +53,9 @@ func (s *Server) joinAddress(r *http.Request) (api.Peer, error) {
 	query := r.URL.Query()
 	address := query.Get("address")
 	seed, err := resolver.DNS(address, nil)
+	if strings.ContainsAny(address, "@?") { // a URL, which may have a password
+		return api.Peer{}, errors.New("invalid address: specify HOST:PORT, such as 10.0.0.1:7946, and not a URL")
+	}
 	if _, _, malformed := net.SplitHostPort(address); err != nil || malformed != nil {
 		return api.Peer{}, fmt.Errorf("invalid address %+.80q: specify HOST:PORT, such as 10.0.0.1:7946", address)
 	}
