@@ -82,10 +82,18 @@ func NewHistory(s *Sim) *History { return &History{sim: s} }
 // a client number, starting at 0. The input argument describes the request; failure reports format it with
 // fmt.Sprint.
 //
+// Do records deep copies of the input, before it calls f, and of the result, when f returns. Otherwise a service that later
+// changes a slice or map that it has returned would change the history. A checker must therefore compare what pointers point to,
+// and not the pointers. Nothing may modify a value while it is being copied.
+//
+// The copies include unexported fields. They share only the parts whose identity matters: comparable errors, the keys of maps,
+// functions, channels, unsafe and atomic pointers, contexts, files, nodes and hosts. [errors.Is] works on a copy, and a copy of
+// a [time.Time] is equal to it.
+//
 // An operation that returns an error may still have taken effect. If the error proves that it did not, as a "not
 // the leader" error does, omit the operation in [History.Check] to make the check faster.
 func (h *History) Do(client int, input any, f func() (output any, err error)) {
-	o := &numberedOperation{Operation: Operation{Client: client, Input: input, Return: math.MaxInt64}}
+	o := &numberedOperation{Operation: Operation{Client: client, Input: deepCopy(input), Return: math.MaxInt64}}
 	h.sim.perform(h.describe(o), false, func(n int) bool {
 		h.mu.Lock()
 		o.n, o.Call = n, h.uniqueTime()
@@ -93,9 +101,10 @@ func (h *History) Do(client int, input any, f func() (output any, err error)) {
 		h.mu.Unlock()
 		return h.sim.count(&h.sim.coverage.history, func() error {
 			output, err := f()
+			output, recordedErr := deepCopy(output), deepCopy(err)
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			o.Err = err
+			o.Err = recordedErr
 			if err == nil {
 				o.Output, o.Return = output, h.uniqueTime()
 			}

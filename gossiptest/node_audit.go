@@ -150,7 +150,7 @@ func (a *audit) endHang() {
 func (a *audit) faultWarnings() (list []nethook.Warning) {
 	for _, n := range a.networks.list {
 		if n.Tests.Add(-1) == 0 {
-			list = append(list, n.TakeWarnings()...)
+			list = append(list, n.TakeWarnings(a.goroutine)...)
 		}
 	}
 	for _, w := range a.weathers.list {

@@ -8,11 +8,15 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/nethook"
 )
 
-// reportWarning prints a warning about a test outside a simulation that has ended. A skipped test gets none, because its
-// remaining steps have not run.
+// reportWarning reports a warning about a test outside a simulation that has ended. A skipped test gets none, because its
+// remaining steps have not run. For the same reason, the warning is no further failure of a test that has already failed.
 func reportWarning(t testing.TB, w nethook.Warning) {
 	t.Helper()
-	if !t.Skipped() && (t.Failed() || !w.OnlyOnFailure) {
+	switch {
+	case t.Skipped():
+	case w.Fails && !t.Failed():
+		t.Errorf("gossiptest: %s", w.Text)
+	case t.Failed() || !w.OnlyOnFailure:
 		printWarning(t, w.Text)
 	}
 }

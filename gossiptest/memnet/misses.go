@@ -23,6 +23,8 @@ type misses struct {
 
 	mentioned  map[role]map[transport.Addr]bool // the addresses that have been passed in each role
 	partitions int                              // the number of calls to Partition
+	ghosts     []ghost
+	hits       map[callStack]bool // the places that have injected a fault of a real node
 	early      []earlyFault
 	idleCuts   []cut
 	escapes    map[string]nethook.Warning // the first warning of each kind about a node that a fault of an address has missed
@@ -161,10 +163,12 @@ func (n *Network) noteAmbiguity(method string, addr transport.Addr) {
 }
 
 // takeWarnings implements [nethook.Network.TakeWarnings].
-func (n *Network) takeWarnings() (list []nethook.Warning) {
+func (n *Network) takeWarnings(test string) (list []nethook.Warning) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if text := n.idleFault(); text != "" {
+	if text := n.ghostFault(test); text != "" {
+		list = append(list, nethook.Warning{Text: text, Fails: true})
+	} else if text := n.idleFault(); text != "" {
 		list = append(list, nethook.Warning{Text: text})
 	}
 	if i := slices.IndexFunc(n.early, func(f earlyFault) bool { return n.isKnown(f.addr) }); i >= 0 {
@@ -174,7 +178,8 @@ func (n *Network) takeWarnings() (list []nethook.Warning) {
 	for _, kind := range slices.Sorted(maps.Keys(n.escapes)) {
 		list = append(list, n.escapes[kind])
 	}
-	n.early, n.idleCuts = nil, nil
+	n.ghosts, n.early, n.idleCuts = nil, nil, nil
+	clear(n.hits)
 	clear(n.mentioned)
 	clear(n.escapes)
 	return list
@@ -188,7 +193,7 @@ func (n *Network) idleFault() string {
 		return fmt.Sprintf("Network.%s affected no link, because the nodes use transports of their own, and none has dialed on the network; "+
 			"to inject faults into those transports, pass them to gossiptest.Wrap", roles[0].method)
 	}
-	used := slices.DeleteFunc(slices.Collect(maps.Values(n.endpoints)), func(ep *endpoint) bool { return !ep.isUsed })
+	used := n.usedEndpoints()
 	for _, r := range roles {
 		if text := n.unknownAddress(r, used); text != "" {
 			return text
@@ -209,9 +214,8 @@ func (n *Network) idleFault() string {
 // unknownAddress describes an address that was passed in role r, and is probably misspelled. It returns "" if all the given
 // endpoints have been passed in that role too, as by a helper that describes more nodes than one test starts.
 func (n *Network) unknownAddress(r role, endpoints []*endpoint) string {
-	mentioned := n.mentioned[r]
-	var unknown, others []string
-	for addr := range mentioned {
+	var unknown []string
+	for addr := range n.mentioned[r] {
 		if !n.isKnown(addr) {
 			unknown = append(unknown, addr.String())
 		}
@@ -219,19 +223,35 @@ func (n *Network) unknownAddress(r role, endpoints []*endpoint) string {
 	if len(unknown) == 0 {
 		return ""
 	}
-	for _, ep := range endpoints {
-		if alias := n.aliasOf(ep.addr); !mentioned[ep.addr] && !mentioned[alias] {
-			others = append(others, fmt.Sprintf("%q", ep.addr), fmt.Sprintf("%q", alias))
-		}
-	}
+	others := n.unmentioned(r, endpoints)
 	if len(others) == 0 {
 		return ""
 	}
-	const shown = 10
-	slices.Sort(others)
-	if others = slices.Compact(others); len(others) > shown {
-		others = append(others[:shown], "...")
-	}
 	return fmt.Sprintf("Network.%s was called for %q, but no node has had that address or Name; if it is misspelled, use one of %s",
-		r.method, slices.Min(unknown), strings.Join(others, ", "))
+		r.method, slices.Min(unknown), abridge(others))
+}
+
+func (n *Network) usedEndpoints() []*endpoint {
+	return slices.DeleteFunc(slices.Collect(maps.Values(n.endpoints)), func(ep *endpoint) bool { return !ep.isUsed })
+}
+
+// unmentioned returns the quoted addresses and Names of the given endpoints that have not been passed in role r.
+func (n *Network) unmentioned(r role, endpoints []*endpoint) (names []string) {
+	mentioned := n.mentioned[r]
+	for _, ep := range endpoints {
+		if alias := n.aliasOf(ep.addr); !mentioned[ep.addr] && !mentioned[alias] {
+			names = append(names, fmt.Sprintf("%q", ep.addr), fmt.Sprintf("%q", alias))
+		}
+	}
+	return names
+}
+
+// abridge lists the first few distinct names, in order.
+func abridge(names []string) string {
+	const shown = 10
+	slices.Sort(names)
+	if names = slices.Compact(names); len(names) > shown {
+		names = append(names[:shown], "...")
+	}
+	return strings.Join(names, ", ")
 }

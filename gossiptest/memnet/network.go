@@ -50,8 +50,8 @@ import (
 // address, as it does with gossiptest.StartNode. If an endpoint has ever had the address, the fault refers to that
 // endpoint and not to a Name. Faults ignore the network name of an address. Dial accepts only real addresses.
 //
-// If package gossiptest runs a node on the network, it warns at the end of the test about faults that have missed, such
-// as one whose address no node has had.
+// If package gossiptest runs a node on the network, it fails the test at its end if a fault has named only nodes that never
+// existed, and warns about other faults that have missed. See "Faults of unknown nodes" in docs/reference/testing.md.
 //
 // # Determinism
 //
@@ -144,6 +144,7 @@ func New(clk clock.Clock, opts *Options) *Network {
 		misses: misses{
 			inUse:     make(map[transport.Addr]bool),
 			mentioned: make(map[role]map[transport.Addr]bool),
+			hits:      make(map[callStack]bool),
 			escapes:   make(map[string]nethook.Warning),
 		},
 	}
@@ -209,7 +210,7 @@ func (n *Network) SetLink(from, to transport.Addr, opts LinkOptions) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lastLink++
-	n.links[route{n.target(role{"SetLink", 0}, from), n.target(role{"SetLink", 1}, to)}] = linkSetting{opts, n.lastLink}
+	n.links[n.targetRoute("SetLink", from, to)] = linkSetting{opts, n.lastLink}
 }
 
 // latencyOf returns the one-way latency of route p. n.mu must be held.
@@ -261,15 +262,18 @@ func (n *Network) Partition(groups ...[]transport.Addr) {
 	defer n.mu.Unlock()
 	n.groups = make(partition)
 	n.partitions++
+	var addrs []transport.Addr
 	for i, group := range groups {
 		for _, addr := range group {
 			addr = n.target(role{"Partition", n.partitions}, addr)
 			n.groups[addr] = append(n.groups[addr], i)
+			addrs = append(addrs, addr)
 		}
 	}
 	if groups := n.groups; len(groups) > 0 {
+		n.noteFault(addrs, role{"Partition", n.partitions})
 		n.noteCut(cut{"Partition", "list only the nodes of one side, or pass one group for each side",
-			slices.Collect(maps.Keys(groups)), func() bool { return n.hasTwoSides(groups) }})
+			addrs, func() bool { return n.hasTwoSides(groups) }})
 	}
 	n.release()
 }
@@ -279,7 +283,7 @@ func (n *Network) Partition(groups ...[]transport.Addr) {
 func (n *Network) OneWay(from, to transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	key := route{n.target(role{"OneWay", 0}, from), n.target(role{"OneWay", 1}, to)}
+	key := n.targetRoute("OneWay", from, to)
 	n.oneWay[key] = true
 	n.noteCut(cut{"OneWay", "pass two different nodes", []transport.Addr{key.from, key.to}, func() bool { return n.blocksAnyRoute(key) }})
 }

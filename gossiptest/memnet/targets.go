@@ -69,11 +69,20 @@ func (n *Network) target(r role, addr transport.Addr) transport.Addr {
 	return addr
 }
 
+// targetRoute is like target, for a method that takes the two ends of a route.
+func (n *Network) targetRoute(method string, from, to transport.Addr) route {
+	sender, receiver := role{method, 0}, role{method, 1}
+	p := route{n.target(sender, from), n.target(receiver, to)}
+	n.noteFault([]transport.Addr{p.from, p.to}, sender, receiver)
+	return p
+}
+
 // victims returns the endpoints that the named method strikes immediately. Several open endpoints can have the same alias,
 // as in a test of duplicate names. If none is open, the alias refers to the last one that was.
 func (n *Network) victims(method string, addr transport.Addr) []*endpoint {
 	addr = address(addr.String())
 	n.noteMention(role{method, 0}, addr)
+	n.noteFault([]transport.Addr{addr}, role{method, 0})
 	if ep := n.endpoints[addr]; ep != nil {
 		return []*endpoint{ep}
 	}

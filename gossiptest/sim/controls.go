@@ -135,10 +135,19 @@ func (s *Swarm) SetHostRate(node int, rate float64) {
 	s.net.SetHostRate(node, rate)
 }
 
-// SetLinkRate is like [Swarm.SetHostRate], but limits only the traffic between nodes a and b.
+// SetLinkRate is like [Swarm.SetHostRate], but limits only the traffic between nodes a and b. It panics if neither
+// node exists.
 func (s *Swarm) SetLinkRate(a, b int, rate float64) {
 	checkRate("SetLinkRate", a, rate)
+	s.checkPath("SetLinkRate", a, b)
 	s.net.SetLinkRate(a, b, rate)
+}
+
+func (s *Swarm) checkPath(caller string, a, b int) {
+	exists := func(node int) bool { return node >= 0 && node < len(s.nodes) }
+	if !exists(a) && !exists(b) {
+		panic(fmt.Sprintf("sim: %s: neither n%d nor n%d exists in a swarm of %d", caller, a, b, len(s.nodes)))
+	}
 }
 
 func checkRate(caller string, node int, rate float64) {
@@ -149,11 +158,12 @@ func checkRate(caller string, node int, rate float64) {
 
 // SetMTU makes the path between nodes a and b drop packets of more than size bytes. As with TCP, a direction of a
 // link stalls at its first larger frame, and resumes when the limit is lifted. A size of 0 removes the limit. SetMTU
-// panics if size is negative.
+// panics if size is negative, or if neither node exists.
 func (s *Swarm) SetMTU(a, b, size int) {
 	if size < 0 {
 		panic(fmt.Sprintf("sim: SetMTU: size between n%d and n%d is %d, want 0 or more", a, b, size))
 	}
+	s.checkPath("SetMTU", a, b)
 	s.net.SetMTU(a, b, size)
 }
 

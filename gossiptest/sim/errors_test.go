@@ -64,3 +64,21 @@ func TestTimeStopsAfterCallbackPanics(t *testing.T) {
 		t.Errorf("time advanced from %v to %v after the panic", before, s.Now())
 	}
 }
+
+func TestPathBetweenUnknownNodesPanics(t *testing.T) {
+	s := sim.New(sim.Options{Nodes: 2, Seed: 1})
+	for name, limit := range map[string]func(a, b int){
+		"SetLinkRate": func(a, b int) { s.SetLinkRate(a, b, 1000) },
+		"SetMTU":      func(a, b int) { s.SetMTU(a, b, 1000) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			limit(1, 2)
+			defer func() {
+				if recover() == nil {
+					t.Error("a limit between nodes 2 and 3 in a swarm of 2 did not panic")
+				}
+			}()
+			limit(2, 3)
+		})
+	}
+}

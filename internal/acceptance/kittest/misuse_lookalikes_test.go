@@ -21,6 +21,15 @@ type runFunc func(context.Context) error
 
 func (f runFunc) Run(ctx context.Context) error { return f(ctx) }
 
+// The first subtest ends before the second one starts the node that their parent has named.
+func TestFaultOfParentTestMayNameNodeOfLaterSubtest(t *testing.T) {
+	network := manualNetwork(0)
+	network.Partition(side(mem("late")))
+	for _, name := range []string{"early", "late"} {
+		t.Run(name, func(t *testing.T) { startNamed(t, network, name) })
+	}
+}
+
 // These tests resemble the mistakes, but are correct. They must pass even under GOSSIPTEST_STRICT.
 func TestLookalikesOfMisusePass(t *testing.T) {
 	checkUsages(t, bothModes, []usage{
@@ -106,6 +115,12 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 			network.OneWay(mem("c"), mem("a"))
 			network.OneWay(mem("c"), mem("b"))
 			network.Partition(side(mem("a")), side(mem("b")), side(mem("c")))
+		})},
+		{"helper that crashes every node that a test may have", silent, "", inBubble(func(t *testing.T) {
+			network, _, _ := startPair(t)
+			network.Crash(mem("a"))
+			network.Crash(mem("b"))
+			network.Crash(mem("c"))
 		})},
 		{"wrapper that hides the network", silent, "", inBubble(func(t *testing.T) {
 			network := gossiptest.NewNetwork(nil, nil)

@@ -97,9 +97,25 @@ func TestMisuseOfNetwork(t *testing.T) {
 				checkReaches(t, a.Gossip, b.Gossip, false)
 			})
 		}
-		add(f.method+" of a typo", advisory, f.method+` was called for "typo".*one of "a",.* "n1"`, func(t *testing.T) {
+		add(f.method+" of typos", failing, f.method+` had no effect: it was called for \["typo".*one of "a",.* "n1"`, func(t *testing.T) {
 			network, _, _ := startPair(t)
-			f.inject(network, mem("typo"), mem("b"))
+			f.inject(network, mem("typo"), mem("other typo"))
+		})
+		add(f.method+" of typos after a correct call", failing, f.method+" had no effect", func(t *testing.T) {
+			network, _, _ := startPair(t)
+			f.inject(network, mem("a"), mem("b"))
+			f.inject(network, mem("typo"), mem("other typo"))
+		})
+		add(f.method+" of typos before any node starts", failing, f.method+" had no effect", func(t *testing.T) {
+			network := gossiptest.NewNetwork(nil, nil)
+			f.inject(network, mem("typo"), mem("other typo"))
+			startNamed(t, network, "a")
+		})
+		add(f.method+" in a loop that also names absent nodes", advisory, `"absent"`, func(t *testing.T) {
+			network, _, _ := startPair(t)
+			for _, names := range [][2]string{{"absent", "gone"}, {"a", "b"}} {
+				f.inject(network, mem(names[0]), mem(names[1]))
+			}
 		})
 		add(f.method+" by name after a restart", silent, "", func(t *testing.T) {
 			network, a, b := startPair(t)
@@ -170,10 +186,14 @@ func TestMisuseOfNetwork(t *testing.T) {
 		network.SetLink(mem("a"), mem("b"), gossiptest.LinkOptions{})
 		network.SetLink(mem("b"), mem("typo"), gossiptest.LinkOptions{})
 	})
-	add("typo in a later partition", advisory, `Partition was called for "typo"`, func(t *testing.T) {
+	add("typo in a later partition", failing, `Partition had no effect.*"typo"`, func(t *testing.T) {
 		network, _, _ := startPair(t)
 		network.Partition(side(mem("a")), side(mem("b")))
 		network.Partition(side(mem("typo")))
+	})
+	add("typo beside a real node", advisory, `Partition was called for "typo"`, func(t *testing.T) {
+		network, _, _ := startPair(t)
+		network.Partition(side(mem("a"), mem("typo")))
 	})
 	add("many typos", advisory, `"typo-0"`, func(t *testing.T) {
 		network, _, _ := startPair(t)
@@ -181,8 +201,8 @@ func TestMisuseOfNetwork(t *testing.T) {
 			network.OneWay(mem(fmt.Sprint("typo-", i)), mem("b"))
 		}
 	})
-	add("typo with NewNode", advisory, `"typo"`, func(t *testing.T) { gossiptest.NewNode(t, nil).Network.Crash(mem("typo")) })
-	add("typo with Start", advisory, `"typo"`, func(t *testing.T) {
+	add("typo with NewNode", failing, `"typo"`, func(t *testing.T) { gossiptest.NewNode(t, nil).Network.Crash(mem("typo")) })
+	add("typo with Start", failing, `"typo"`, func(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, nil)
 		startBare(t, bareConfig(network, "a", "a"))
 		network.Crash(mem("typo"))
