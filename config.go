@@ -105,7 +105,7 @@ type Config struct {
 
 	// Persist lists the key prefixes, such as "flag:", whose entries survive a restart of the whole cluster. By
 	// default no entries are persisted, even if Dir is set. Persist requires Dir or Store, and a prefix must not be
-	// empty. See [gossip.Config.KeepInfos].
+	// empty. In a prefix, "*" stands for any text. See [gossip.Config.KeepInfos].
 	Persist []string
 
 	// Meta is the node's initial metadata, which other nodes read with the Meta method of a [Member]. By default it

@@ -15,8 +15,7 @@ func barKey(id NodeID) string { return syskeys.Ban(uint64(id)) }
 // [ErrBarred] and includes why, a human-readable reason.
 //
 // The ban is an entry under [KeyBarredPrefix]. It lasts until [Gossip.Unbar] is called, provided that some node
-// still holds the entry. To make bans survive a restart of the whole cluster, add KeyBarredPrefix to
-// [Config.KeepInfos].
+// still holds the entry. A node that has a [Config.Store] persists it.
 //
 // Bar bans a node ID, not a certificate. Set [Admission.NodeID] as well, or an attacker who has the banned node's
 // certificate can rejoin under a different ID.
@@ -27,14 +26,17 @@ func (g *Gossip) Bar(id NodeID, why string) error {
 	if id == 0 {
 		return fmt.Errorf("bar node: %w: 0 is not a valid node ID", ErrConfig)
 	}
-	return g.AddInfo(barKey(id), []byte(why), 0)
+	c := newWrite(barKey(id), []byte(why), 0)
+	c.mayUseReserved = true
+	c.Reserve = true // a node at Limits.Infos would otherwise drop the ban after Bar has returned
+	return g.add(c)
 }
 
 // Unbar lifts a ban imposed by [Gossip.Bar]. The node can rejoin once it is restarted. Unbar returns the same
 // errors as [Gossip.Delete] with [WriteOptions.NoWait].
 func (g *Gossip) Unbar(id NodeID) error {
 	c := newDeletion(barKey(id))
-	c.isUnbar = true
+	c.mayUseReserved = true
 	return g.delete(context.Background(), c, &WriteOptions{NoWait: true})
 }
 

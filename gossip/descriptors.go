@@ -102,8 +102,8 @@ func (g *Gossip) bareOwnDescriptor(c *command) *NodeDescriptor {
 	return desc
 }
 
-// submitDescriptor queues the write c as a call of SetNodeDescriptor with desc. The TTL and the version of c do not
-// apply, because the node maintains its descriptor itself.
+// submitDescriptor queues the write c as a call of SetNodeDescriptor with desc. The TTL of c does not apply,
+// because the node maintains its descriptor itself.
 func (g *Gossip) submitDescriptor(c *command, desc *NodeDescriptor) error {
 	g.describing.Lock()
 	defer g.describing.Unlock()
@@ -112,7 +112,6 @@ func (g *Gossip) submitDescriptor(c *command, desc *NodeDescriptor) error {
 		return err
 	}
 	c.Command = complete.Command
-	c.mode = writeMode{}
 	if err := g.enqueue(c); err != nil {
 		return err
 	}

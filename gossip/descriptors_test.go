@@ -1,9 +1,7 @@
 package gossip_test
 
 import (
-	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -23,7 +21,7 @@ import (
 func TestBadDescriptorIsAnError(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
-		mustAdd(t, g, gossip.MakeNodeIDKey(8), "\xff")
+		nodetest.Forge(t, g, gossip.MakeNodeIDKey(8), "\xff", 0)
 		if desc, err := g.GetNodeDescriptor(8); err == nil || errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("GetNodeDescriptor of a bad value = %v, %v, want an error but ErrNotFound",
 				desc, err)
@@ -31,7 +29,7 @@ func TestBadDescriptorIsAnError(t *testing.T) {
 		if addr, err := g.GetNodeIDAddress(8); err == nil {
 			t.Errorf("GetNodeIDAddress of a bad value = %v, want an error", addr)
 		}
-		mustAdd(t, g, gossip.MakeNodeIDKey(9), "") // decodes as an empty descriptor
+		nodetest.Forge(t, g, gossip.MakeNodeIDKey(9), "", 0) // decodes as an empty descriptor
 		if addr, err := g.GetNodeIDAddress(9); !errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("GetNodeIDAddress of an empty descriptor = %v, %v, want ErrNotFound", addr,
 				err)
@@ -241,43 +239,23 @@ func TestDefaultDescriptorIgnoresCommandLimit(t *testing.T) {
 // them, other members would not know the node's limits or capabilities, or that it is draining.
 func TestOwnDescriptorWrittenAsEntry(t *testing.T) {
 	key, desc := gossip.MakeNodeIDKey(1), &gossip.NodeDescriptor{NodeId: 1, Build: "v2"}
-	value, err := proto.Marshal(desc)
-	if err != nil {
-		t.Fatal(err)
-	}
-	put := func(opts func() *gossip.WriteOptions) func(*gossip.Gossip) error {
-		return func(g *gossip.Gossip) error { return g.Put(context.Background(), key, value, opts()) }
-	}
-	for name, write := range map[string]func(*gossip.Gossip) error{
-		"AddInfoProto": func(g *gossip.Gossip) error { return g.AddInfoProto(key, desc, time.Second) },
-		"Replicas":     put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Replicas: 1} }),
-		"Ephemeral":    put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Ephemeral: true} }),
-		"Version":      put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Version: time.Now()} }),
-		"Repair":       put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Version: time.Now(), Repair: true} }),
-		"AddInfos": func(g *gossip.Gossip) error {
-			return g.AddInfos(context.Background(), maps.All(map[string]gossip.Info{key: {Value: value}}))
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, net *gossiptest.Network) {
-				a, b := start(t, config(net, 1)), start(t, config(net, 2))
-				pass(time.Second)
-				var want gossip.NodeDescriptor
-				if err := errors.Join(b.GetInfoProto(key, &want), write(a)); err != nil {
-					t.Fatal(err)
-				}
-				want.Build = desc.Build
-				for _, want.Draining = range []bool{false, true} {
-					if err := a.SetDraining(want.Draining); err != nil {
-						t.Fatal(err)
-					}
-					pass(time.Minute)
-					var got gossip.NodeDescriptor
-					if err := b.GetInfoProto(key, &got); err != nil || !proto.Equal(&got, &want) {
-						t.Errorf("the peer holds %v, %v, want %v", &got, err, &want)
-					}
-				}
-			})
-		})
-	}
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		a, b := start(t, config(net, 1)), start(t, config(net, 2))
+		pass(time.Second)
+		var want gossip.NodeDescriptor
+		if err := errors.Join(b.GetInfoProto(key, &want), a.AddInfoProto(key, desc, time.Second)); err != nil {
+			t.Fatal(err)
+		}
+		want.Build = desc.Build
+		for _, want.Draining = range []bool{false, true} {
+			if err := a.SetDraining(want.Draining); err != nil {
+				t.Fatal(err)
+			}
+			pass(time.Minute)
+			var got gossip.NodeDescriptor
+			if err := b.GetInfoProto(key, &got); err != nil || !proto.Equal(&got, &want) {
+				t.Errorf("the peer holds %v, %v, want %v", &got, err, &want)
+			}
+		}
+	})
 }

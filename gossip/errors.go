@@ -67,8 +67,9 @@ var (
 	// writes to the Store. If that is a process of the same node, the error ends after that process has stopped.
 	ErrOtherStore = infodb.ErrOtherStore
 
-	// ErrBadKey means that a key is empty, longer than [Limits.Key] or not valid UTF-8, or that a write would
-	// replace a node's descriptor with other data (see [KeyNodeIDPrefix]).
+	// ErrBadKey means that a key is empty, longer than [Limits.Key] or not valid UTF-8, that it is reserved for
+	// the node's own use (see "Reserved keys" in docs/reference/entries.md), or that it is derived from a suffix
+	// with a colon (see [Key.For]).
 	ErrBadKey = errors.New("gossip: bad key")
 
 	// ErrTooLarge means that a value exceeds a size limit, such as [Limits.Value], [KeyOptions.MaxSize] or

@@ -70,7 +70,7 @@ func TestInfosAsJSONShowText(t *testing.T) {
 // TestInfosAsJSONShowMessages checks that the JSON dump decodes the built-in message types: descriptors and the
 // system config.
 func TestInfosAsJSONShowMessages(t *testing.T) {
-	g := nodetest.New(t, config(gossiptest.NewNetwork(nil, nil), 0))
+	g := start(t, config(gossiptest.NewNetwork(nil, nil), 0))
 	if err := g.SetNodeDescriptor(&gossip.NodeDescriptor{
 		NodeId:  7,
 		Address: &gossippb.UnresolvedAddr{Network: "tcp", Address: "10.0.0.1:7946"},
@@ -84,7 +84,7 @@ func TestInfosAsJSONShowMessages(t *testing.T) {
 	}}, 0); err != nil {
 		t.Fatal(err)
 	}
-	mustAdd(t, g, "node:8", "no descriptor")
+	nodetest.Forge(t, g, "node:8", "no descriptor", 0)
 	infos := showInfos(t, g)
 	for key, want := range map[string]any{
 		"node:7": map[string]any{

@@ -3,7 +3,6 @@ package gossip
 import (
 	"fmt"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -27,9 +26,8 @@ const (
 	// unrelated to [Config.Store].
 	KeyStorePrefix = "store"
 
-	// KeyNodeIDPrefix is the first component of the keys that hold node descriptors, such as "node:7". Do not use
-	// it for other data. A write of other data fails with [ErrBadKey] if the key is that of a known node's
-	// descriptor, and logs a warning otherwise.
+	// KeyNodeIDPrefix is the first component of the keys that hold node descriptors, such as "node:7". A write of
+	// other data under such a key fails with [ErrBadKey].
 	KeyNodeIDPrefix = "node"
 
 	// KeySuspectPrefix is the first component of the keys that hold suspicions, which report that a node may have
@@ -86,10 +84,6 @@ func quoted(key string) string {
 		return fmt.Sprintf("%.64q…", key)
 	}
 	return fmt.Sprintf("%q", key)
-}
-
-func hasAnyPrefix(key string, prefixes []string) bool {
-	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(key, p) })
 }
 
 // descriptorNode returns the node ID in a descriptor key such as "node:7". It returns false for any other key.

@@ -149,7 +149,6 @@ func (l *loop) handleMessages() (left []message) {
 			case m.kind == inStop:
 				l.stopRequested()
 			case m.kind == inDrain:
-				l.removals.Finish()
 				l.hider.Finish()
 				l.upkeep.finish(false)
 				c := core.Command{Op: core.OpDrain} // the core replies once the peers have confirmed all earlier writes

@@ -28,70 +28,6 @@ func warningsWith(l *nodetest.Log, text string) (n int) {
 	return n
 }
 
-func TestReservedKeyIsAccepted(t *testing.T) {
-	type node = *gossip.Gossip
-	ctx, typed := context.Background(), gossip.NewKey("node", gossip.JSON[string](), nil)
-	add := func(key, val string, ttl time.Duration) func(node) error {
-		return func(g node) error { return g.AddInfo(key, []byte(val), ttl) }
-	}
-	del := func(key string) func(node) error {
-		return func(g node) error { return g.Delete(t.Context(), key, nodetest.NoWait) }
-	}
-	for _, tt := range []struct {
-		name     string
-		call     func(node) error
-		err      error
-		warnings int
-	}{
-		{"typed own descriptor", func(g node) error { return typed.For("2").Put(t.Context(), g, "zone-a", nodetest.NoWait) }, gossip.ErrBadKey, 0},
-		{"peer's descriptor", add("node:1", "x", 0), gossip.ErrBadKey, 0},
-		{"empty value", add("node:1", "", 0), gossip.ErrBadKey, 0},
-		{"put", func(g node) error { return g.Put(ctx, "node:1", []byte("x"), nil) }, gossip.ErrBadKey, 0},
-		{"versioned", func(g node) error {
-			return g.Put(t.Context(), "node:1", nil, &gossip.WriteOptions{Version: time.Now(), NoWait: true})
-		}, gossip.ErrBadKey, 0},
-		{"other cluster ID", add("cluster-id", "x", 0), gossip.ErrOtherCluster, 0},
-
-		{"unknown node", add("node:99", "x", 0), nil, 1},
-		{"other sentinel", add("sentinel", "x", time.Minute), nil, 1},
-		{"permanent sentinel", add("sentinel", "test", 0), nil, 1},
-		{"suspicion", add("suspect:99:5", "x", 0), nil, 1},
-		{"claim", add("duplicate:99", "x", 0), nil, 1},
-		{"uptime", add("network-uptime", "x", 0), nil, 1},
-		{"delete live descriptor", func(g node) error { return typed.For("1").Remove(t.Context(), g, nodetest.NoWait) }, nil, 1},
-		{"delete cluster ID", del("cluster-id"), nil, 1},
-		{"delete sentinel", del("sentinel"), nil, 1},
-
-		{"cluster ID", add("cluster-id", "test", time.Minute), nil, 0},
-		{"sentinel", add("sentinel", "test", time.Minute), nil, 0},
-		{"descriptor", func(g node) error {
-			d, err := g.GetNodeDescriptor(2)
-			return errors.Join(err, g.AddInfoProto(gossip.MakeNodeIDKey(2), d, time.Hour))
-		}, nil, 0},
-		{"not reserved", add("node:web", "x", 0), nil, 0},
-		{"delete absent descriptor", del("node:99"), nil, 0},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, net *gossiptest.Network) {
-				a, cfg := start(t, config(net, 1)), config(net, 2)
-				log := recordLog(&cfg)
-				b := start(t, cfg)
-				pass(time.Second)
-				if err := tt.call(b); !errors.Is(err, tt.err) {
-					t.Errorf("error = %v, want %v", err, tt.err)
-				}
-				pass(time.Second)
-				if n := warningsWith(log, "reserved key"); n != tt.warnings {
-					t.Errorf("logged %d warnings, want %d", n, tt.warnings)
-				}
-				if _, err := a.GetNodeDescriptor(2); err != nil {
-					t.Errorf("GetNodeDescriptor(2): %v", err)
-				}
-			})
-		})
-	}
-}
-
 func TestPrefixWithColonMatchesNothing(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
@@ -114,7 +50,6 @@ func TestPrefixWithColonMatchesNothing(t *testing.T) {
 func TestPatternAsPrefixWarns(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		cfg.Store, cfg.KeepInfos = new(gossipfake.Store), []string{"flag:", "load:*"}
 		log := recordLog(&cfg)
 		g := start(t, cfg)
 		for range 2 {
@@ -124,8 +59,8 @@ func TestPatternAsPrefixWarns(t *testing.T) {
 			}
 		}
 		pass(time.Hour)
-		if n := warningsWith(log, "looks like a pattern"); n != 3 {
-			t.Errorf("logged %d warnings, want one each for KeepInfos, Infos and Watch", n)
+		if n := warningsWith(log, "looks like a pattern"); n != 2 {
+			t.Errorf("logged %d warnings, want one each for Infos and Watch", n)
 		}
 	})
 }

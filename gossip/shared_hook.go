@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // nodeHook is an alias so that the embedded field of Gossip is not exported.
@@ -43,7 +44,7 @@ func (g *Gossip) initHook() {
 // entryWrite returns the command that writes e.
 func entryWrite(e hook.Entry) *command {
 	c := newWrite(e.Key, e.Value, e.TTL)
-	c.Reserve = e.Reserve
+	c.Reserve, c.mayUseReserved = e.Reserve, true
 	return c
 }
 
@@ -73,7 +74,7 @@ func (h host) Lookup(key string) (value string, written time.Duration, ok bool) 
 }
 
 func (h host) Each(prefix string, f func(key, value string, written time.Duration)) {
-	for _, rec := range h.g.records.Within(h.g.now().Mono, hook.EventPrefix, prefix) {
+	for _, rec := range h.g.records.Within(h.g.now().Mono, syskeys.EventPrefix, prefix) {
 		f(rec.Key(), rec.Value(), time.Duration(rec.Born))
 	}
 }
@@ -121,7 +122,7 @@ func (h host) IsDeparting(id uint64) bool { return h.g.liveness.IsDeparting(id) 
 
 func (h host) Forget(id uint64) error {
 	c := newDeletion(MakeNodeIDKey(NodeID(id)))
-	c.Forced = true
+	c.Forced, c.mayUseReserved = true, true
 	return h.g.delete(context.Background(), c, &WriteOptions{NoWait: true})
 }
 
@@ -203,7 +204,7 @@ func (h host) DropsLargePackets() bool { return h.g.stats.dropsLargePackets.Load
 
 // noticeEvent passes the live record rec to the extensions, if it carries an event.
 func (g *Gossip) noticeEvent(rec *core.Record) {
-	if notice := hook.Of(g).Callbacks().Notice; notice != nil && strings.HasPrefix(rec.Key(), hook.EventPrefix) {
+	if notice := hook.Of(g).Callbacks().Notice; notice != nil && strings.HasPrefix(rec.Key(), syskeys.EventPrefix) {
 		notice(rec.Key(), rec.Value(), time.Duration(rec.Born))
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // allowance enforces Limits.Bytes, WriterBytes and WriteRate on the caller's goroutine, so that AddInfo can return
@@ -105,7 +106,7 @@ func (g *Gossip) writeRefused(key string, err error) {
 	if errors.Is(err, ErrLimit) {
 		g.stats.writesLimited.Add(1)
 	}
-	if !strings.HasPrefix(key, hook.EventPrefix) { // package events reports its own refusals
+	if !strings.HasPrefix(key, syskeys.EventPrefix) { // package events reports its own refusals
 		p.Cause = fmt.Errorf("key %s: %w", quoted(key), err)
 		hook.Of(g).Show(p)
 	}

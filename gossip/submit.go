@@ -10,7 +10,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -119,10 +118,9 @@ func (g *Gossip) submit(c *command) (err error) {
 		return fmt.Errorf("%w: this node is in cluster %q", ErrOtherCluster, id)
 	}
 
-	c.isProtected = c.Op == core.OpDelete && !c.Forced && g.liveness.IsProtected(c.Key)
 	if c.mode.skipUnchanged && g.isUnchanged(c) {
 		c.skipped = true
-		if hasAnyPrefix(c.Key, g.cfg.KeepInfos) {
+		if core.HasAnyPrefix(c.Key, g.cfg.KeepInfos) {
 			g.owned.hasSkippedKept.Store(true)
 		}
 		return nil
@@ -145,20 +143,6 @@ func (g *Gossip) checkInfo(key string, value int) error {
 			"raise its MaxFrame on all nodes", ErrTooLarge, len(key)+value, g.limits.info)
 	}
 	return nil
-}
-
-// checkReserved returns an error if c would replace the descriptor of a known node with other data. Such a write
-// makes the node disappear from member lists, and the node overwrites the data when it republishes its descriptor.
-func (g *Gossip) checkReserved(c *command) error {
-	if c.Op != core.OpAdd || !syskeys.IsDescriptor(c.Key) {
-		return nil
-	}
-	id, _ := descriptorNode(c.Key)
-	if id == 0 || describes(c.Value, id) || id != g.GetNodeID() && g.descriptorRecord(id) == nil {
-		return nil
-	}
-	return fmt.Errorf("%w: it is reserved for the descriptor of node %d; use a prefix other than %q",
-		ErrBadKey, id, KeyNodeIDPrefix)
 }
 
 // isUnchanged reports whether the write c would only repeat what this run of the node has already written, and can

@@ -56,10 +56,6 @@ func (g *Gossip) admitWrite(c *command, now int64) error {
 // growthOf returns the growth that c causes once the commands before it have been processed. The caller must hold
 // commands.mu.
 func (g *Gossip) growthOf(c *command) core.Growth {
-	if c.isProtected {
-		return core.Growth{}
-	}
-
 	var old, next int64
 	isOwn := true
 	if w, ok := g.commands.pendingWrites[c.Key]; ok {

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,7 +68,7 @@ func (g *Gossip) repair(ctx context.Context, key string, val []byte, opts *Write
 
 func (r *repair) run(ctx context.Context) error {
 	g := r.g
-	if err := g.checkInfo(r.key, len(r.val)); err != nil {
+	if err := cmp.Or(g.checkInfo(r.key, len(r.val)), g.checkReserved(newWrite(r.key, nil, 0))); err != nil {
 		return err
 	}
 	if !isClosed(g.caughtUp) && (g.GetNodeID() != 0 || g.cfg.KeepNodeID) { // a write would not be compared with the cluster's record

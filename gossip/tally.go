@@ -30,6 +30,9 @@ func (g *Gossip) newTally(name string, ttl time.Duration) (*tallyHandle, error) 
 	all := g.shares()
 	key := all.Key(name)
 	err := cmp.Or(g.checkInfo(name, 0), g.checkInfo(key, 0))
+	if err == nil { // the hexadecimal digits of a run can all be decimal, and then complete a key such as "node:7"
+		err = g.checkReserved(newWrite(MakeKey(name, "1"), nil, 0))
+	}
 	if err == nil && ttl != 0 && ttl < minTallyTTL {
 		err = fmt.Errorf("%w: TTL is %v, want zero or at least %v", ErrConfig, ttl, minTallyTTL)
 	}

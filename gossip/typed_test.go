@@ -63,7 +63,7 @@ func TestKey(t *testing.T) {
 func TestKeyProto(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
-		key := gossip.NewKey("node", gossip.Proto[*gossippb.NodeDescriptor](), nil)
+		key := gossip.NewKey("server", gossip.Proto[*gossippb.NodeDescriptor](), nil)
 		want := &gossippb.NodeDescriptor{NodeId: 9}
 		if err := key.For("9").Put(t.Context(), g, want, nodetest.NoWait); err != nil {
 			t.Fatal(err)

@@ -154,10 +154,8 @@ func (l *loop) initMembers(instance uint64) {
 		Tracker:  g.liveness,
 		Jobs:     l.jobs,
 		Core:     l.core.get,
-		Write:    l.upkeep.write,
 		Publish:  l.publishChanges,
 	}
-	l.removals = liveness.NewRemovals(members)
 	l.delays = liveness.NewDelays(members)
 
 	l.reachability = reachability{

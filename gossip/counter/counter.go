@@ -47,7 +47,8 @@ type Counter struct {
 
 // New returns the counter with the given name on node g, which need not be running yet. The counter uses keys that
 // consist of the name, a colon and 16 hexadecimal digits. Counters with the same name on the same node are
-// interchangeable. The error wraps [gossip.ErrBadKey] if the name is empty or does not yield a valid key.
+// interchangeable. The error wraps [gossip.ErrBadKey] if the name is empty, does not yield a valid key, or can yield a
+// reserved one, as "node" does.
 func New(g *gossip.Gossip, name string) (*Counter, error) { return NewExpiring(g, name, 0) }
 
 // NewExpiring is like [New], but the counter removes itself, and leaves no tombstone. Each addition counts for at least

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // This file defines the entries that carry events. Stores and peers hold them, so every version of the format must
@@ -35,25 +35,11 @@ import (
 // big-endian, and all other numbers are unsigned varints. A reader ignores an entry that it cannot parse.
 
 // KeyPrefix is the prefix of all keys that this package writes, "~event:". See [IsKey].
-const KeyPrefix = hook.EventPrefix
+const KeyPrefix = syskeys.EventPrefix
 
-// IsKey reports whether key has one of the forms that this package writes. Applications must not write or delete such
-// keys. Any other key belongs to the application, even if it starts with [KeyPrefix].
-func IsKey(key string) bool {
-	rest, hasPrefix := strings.CutPrefix(key, KeyPrefix)
-	topic, rest, _ := strings.Cut(rest, ":")
-	node, last, _ := strings.Cut(strings.TrimPrefix(rest, "@"), ":")
-	_, isNode := parseHex(node)
-	_, isLast := parseHex(last)
-	return hasPrefix && isPlain(topic) && isNode && isLast
-}
-
-// parseHex parses a number in a key. It accepts only the canonical form.
-func parseHex(s string) (n uint64, ok bool) {
-	var buf [16]byte
-	n, err := strconv.ParseUint(s, 16, 64)
-	return n, err == nil && string(strconv.AppendUint(buf[:0], n, 16)) == s
-}
+// IsKey reports whether key has one of the forms that this package writes. An application's write or deletion of such a
+// key fails with [gossip.ErrBadKey]. Any other key belongs to the application, even if it starts with [KeyPrefix].
+func IsKey(key string) bool { return syskeys.IsEvent(key) }
 
 const (
 	formatVersion = 1
@@ -109,8 +95,8 @@ func parseHeadKey(topic, key string) (id streamID, ok bool) {
 		return id, false
 	}
 	node, run, _ := strings.Cut(rest, ":")
-	n, isNode := parseHex(node)
-	r, isRun := parseHex(run)
+	n, isNode := syskeys.ParseHex(node)
+	r, isRun := syskeys.ParseHex(run)
 	return streamID{gossip.NodeID(n), r}, isNode && isRun && n != 0
 }
 

@@ -23,9 +23,7 @@ type handSender struct {
 }
 
 func (h handSender) put(key string, value []byte, ttl time.Duration) {
-	if err := h.g.Put(h.s.Context(), "~event:numbers:"+key, value, &gossip.WriteOptions{TTL: ttl}); err != nil {
-		h.s.Fatal(err)
-	}
+	nodetest.Forge(h.s, h.g, "~event:numbers:"+key, string(value), ttl)
 }
 
 func (h handSender) head(ended, last byte) { h.headOf(h.g.Status().Incarnation, ended, last) }

@@ -4,7 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
-	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // This file maps the name of a topic to the form that it has in keys and positions. The rest of the package uses that form.
@@ -19,34 +20,24 @@ import (
 // streams of the other.
 
 const (
-	maxPlainName = 64 // bytes
-	aliasHash    = 15 // bytes of the name's SHA-256 hash, which take 20 characters
-	aliasStart   = 43 // bytes of the name, which let an operator recognize the topic
+	aliasHash  = 15 // bytes of the name's SHA-256 hash, which take 20 characters
+	aliasStart = 43 // bytes of the name, which let an operator recognize the topic
 )
-
-func isPlainChar(c rune) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '.' || c == '_' || c == '-' || c == '/'
-}
-
-// isPlain reports whether name can appear in a key.
-func isPlain(name string) bool {
-	return name != "" && len(name) <= maxPlainName && !strings.ContainsFunc(name, func(c rune) bool { return !isPlainChar(c) })
-}
 
 // keyTopic validates the name of a topic, and returns it if it is plain. Otherwise it returns the alias: the start of
 // the name with '_' for each character that is not plain, a slash, and the hash in the URL alphabet of base64.
 func keyTopic(name string) (string, error) {
 	switch {
-	case isPlain(name):
+	case syskeys.IsTopic(name):
 		return name, nil
 	case name == "" || len(name) > MaxTopicName:
 		return "", fmt.Errorf("%w: %d bytes, want 1 to MaxTopicName (%d)", ErrBadTopic, len(name), MaxTopicName)
 	}
-	alias := make([]byte, 0, maxPlainName)
+	alias := make([]byte, 0, syskeys.MaxTopic)
 	for i, c := range name {
 		if c == '%' || c == '+' || c == '~' {
 			c = '_'
-		} else if !isPlainChar(c) {
+		} else if !syskeys.IsTopicChar(c) {
 			return "", fmt.Errorf("%w: %q is not allowed; pass names from outside through url.QueryEscape", ErrBadTopic, c)
 		}
 		if i < aliasStart {

@@ -74,7 +74,7 @@ const eventsPerRun = 20
 // addRuns writes the heads of further runs of the topic "numbers", and their events if those are to be retained.
 func (n *pastNode) addRuns(runs int, isRetained bool) {
 	put := func(key string, value []byte, ttl time.Duration) {
-		nodetest.Must(n.tb, n.g.Put(context.Background(), "~event:numbers:"+key, value, &gossip.WriteOptions{TTL: ttl}))
+		nodetest.Forge(n.tb, n.g, "~event:numbers:"+key, string(value), ttl)
 	}
 	for range runs {
 		n.runs++

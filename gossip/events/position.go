@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // A Position records how far a subscription has read the events of each sender. Save the [Event.Position] of the
@@ -64,7 +65,7 @@ const (
 const (
 	positionVersion = 1
 	maxCursorSize   = 3*8 + 3*binary.MaxVarintLen64
-	maxPositionSize = 2*maxPlainName + MaxSenders*maxCursorSize
+	maxPositionSize = 2*syskeys.MaxTopic + MaxSenders*maxCursorSize
 	maxSeconds      = math.MaxInt64 / uint64(time.Second)
 )
 
@@ -151,8 +152,8 @@ func (p *Position) UnmarshalText(text []byte) error {
 
 func parsePosition(body string) (p Position, ok bool) {
 	d := decoder{rest: body}
-	size := int(d.uvarint(maxPlainName))
-	if size > len(d.rest) || !isPlain(d.rest[:size]) {
+	size := int(d.uvarint(syskeys.MaxTopic))
+	if size > len(d.rest) || !syskeys.IsTopic(d.rest[:size]) {
 		return p, false
 	}
 	p.topic, d.rest = d.rest[:size], d.rest[size:]

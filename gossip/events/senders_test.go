@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // slowTimers makes hours cheap to simulate.
@@ -259,10 +260,9 @@ func TestPublishFailsWithoutAHead(t *testing.T) {
 		publish(s, g, topic, 1, 1)
 		deleteHead := func() {
 			for key := range g.Infos("~event:numbers:@") {
-				if err := g.Delete(s.Context(), key, nil); err != nil {
-					s.Fatal(err)
-				}
+				nodetest.Forge(s, g, key, "", time.Millisecond) // only a node of release 13 can delete it
 			}
+			s.RunFor(2 * time.Millisecond)
 			fill(s, g, "bulk", nil)
 		}
 		deleteHead()

@@ -208,9 +208,7 @@ func TestHeadsWithoutFormServeBothNames(t *testing.T) {
 					":@7:1": "\x01\x01" + one + "\x04\x00\x01\xe0\xa7\x12\x00\x00" + fields + padding,
 					":7:0":  "\x01" + one + "\x0142",
 				} {
-					if err := g.AddInfo("~event:"+aliasName+key, []byte(value), time.Hour); err != nil {
-						s.Fatal(err)
-					}
+					nodetest.Forge(s, g, "~event:"+aliasName+key, value, time.Hour)
 				}
 				for _, name := range []string{escapedName, aliasName} {
 					r := newNamedTopic(s, name).read(g, &events.SubscribeOptions{Replay: true})

@@ -32,8 +32,8 @@ const (
 	// descriptor cannot overwrite a current one.
 	suspicionPrefix = "suspect:"
 
-	// banPrefix starts the key "barred:<node>", which bans a node. It is not reserved, because the application
-	// writes it.
+	// banPrefix starts the key "barred:<node>", which bans a node. Unlike the reserved keys, a ban is persisted
+	// and its tombstone is retained, because no node would write either again.
 	banPrefix = "barred:"
 
 	// uptime is not written by any node. It is reserved because a store may hold an entry of the protocol under it,
@@ -101,6 +101,10 @@ func IsDescriptor(key string) bool {
 // IsMembership reports whether key is reserved or bans a node. The limits on bytes and on the write rate do not
 // apply to these keys, so that a full cluster can still manage its members.
 func IsMembership(key string) bool { return IsBan(key) || IsReserved(key) }
+
+// IsOwn reports whether key belongs to the node and not to the application: it is reserved, bans a node, or carries an
+// event.
+func IsOwn(key string) bool { return IsMembership(key) || IsEvent(key) }
 
 // Ban returns the key of the entry that bans a node.
 func Ban(node uint64) string { return banPrefix + strconv.FormatUint(node, 10) }

@@ -6,7 +6,7 @@ import (
 )
 
 // deleteMembers deletes the descriptors of live members in a cluster in which nodes 1 and 2 run the release. No
-// node may lose a member, whichever build deletes.
+// node may lose a member. Only the release deletes, because the current build refuses to.
 func (c *cluster) deleteMembers(released, current string, step func(string, ...any)) error {
 	for i, program := range []string{released, released, current, current} {
 		if err := errors.Join(c.start(i+1, program), c.write(i+1, "first", 1)); err != nil {
@@ -24,9 +24,6 @@ func (c *cluster) deleteMembers(released, current string, step func(string, ...a
 		}
 		return errors.Join(c.write(id, "after", 1), c.agree())
 	}
-	if err := deleteOn(3, 1, 2, 3, 4); err != nil {
-		return err
-	}
 	if err := deleteOn(1, 2, 3, 4); err != nil {
 		return err
 	}
@@ -35,6 +32,6 @@ func (c *cluster) deleteMembers(released, current string, step func(string, ...a
 			return fmt.Errorf("node %d has lost %d members", id, n.removals)
 		}
 	}
-	step("live members stayed listed when either build deleted their descriptors")
+	step("live members stayed listed when the release deleted their descriptors")
 	return c.stopAll()
 }

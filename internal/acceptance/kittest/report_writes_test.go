@@ -52,9 +52,6 @@ func TestReportTellsWhatWritesDid(t *testing.T) {
 			put(s, m, "a", gossip.WriteOptions{})
 			_ = m.Delete(s.Context(), "k", &old)
 		}},
-		{"protected key", "node:1: the deletion had no effect", "deleted", func(s *gossiptest.Sim, m *market) {
-			_ = m.Delete(s.Context(), "node:1", nil)
-		}},
 		{"needless repair", "k = 'a'\n", "delet", func(s *gossiptest.Sim, m *market) {
 			put(s, m, "a", gossip.WriteOptions{Version: time.Now(), Repair: true})
 		}},

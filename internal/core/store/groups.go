@@ -56,14 +56,14 @@ func (s *Store) ProtectDeletions(prefixes []string) {
 }
 
 // IsProtected reports whether key has one of the prefixes of [Store.ProtectDeletions].
-func (s *Store) IsProtected(key string) bool { return hasAnyPrefix(key, s.deadlines.protected) }
+func (s *Store) IsProtected(key string) bool { return HasAnyPrefix(key, s.deadlines.protected) }
 
 // groupOf returns the group to which a lasting deletion of key belongs.
 func (d *deadlines) groupOf(key string) *group {
 	if len(d.busy) == 0 {
 		return &d.rest
 	}
-	w, isProtected := split(key), hasAnyPrefix(key, d.protected)
+	w, isProtected := split(key), HasAnyPrefix(key, d.protected)
 	for _, g := range d.busy {
 		if g.isProtected == isProtected && g.pattern.matches(&w) {
 			return g

@@ -75,8 +75,8 @@ func (p *pattern) matches(w *words) bool {
 // wildcard stands for any word in the prefix of a group.
 const wildcard = "*"
 
-// hasAnyPrefix reports whether key begins with one of the prefixes, in which the wildcard stands for any text.
-func hasAnyPrefix(key string, prefixes []string) bool {
+// HasAnyPrefix reports whether key begins with one of the prefixes, in which the wildcard stands for any text.
+func HasAnyPrefix(key string, prefixes []string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool {
 		part, more, _ := strings.Cut(prefix, wildcard)
 		rest, ok := strings.CutPrefix(key, part)

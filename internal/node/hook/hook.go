@@ -169,7 +169,7 @@ type Callbacks struct {
 	// Serve handles an incoming call connection until it closes. The node then closes c.Link.
 	Serve func(c *Conn)
 
-	// Notice is called on the event loop for each new entry under EventPrefix, once Entries.Lookup returns it.
+	// Notice is called on the event loop for each new entry under syskeys.EventPrefix, once Entries.Lookup returns it.
 	Notice func(key, value string, written time.Duration)
 
 	// Maintain is called on the event loop after Host.Wake, when the node's incarnation changes, and with Turn.Last set

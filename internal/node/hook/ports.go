@@ -48,9 +48,6 @@ type Conn struct {
 	Self uint64 // the node ID that the local node presented
 }
 
-// EventPrefix is the prefix of the keys that carry events.
-const EventPrefix = "~event:"
-
 // Entries is what a node offers to packages events and presence.
 type Entries interface {
 	// Announcement returns the live entry under key. Like Lookup, it does not block, and ignores queued writes.
@@ -62,7 +59,7 @@ type Entries interface {
 	Lookup(key string) (value string, written time.Duration, ok bool)
 
 	// Each calls f with what Lookup returns for each key that begins with prefix, in key order. The prefix must begin
-	// with EventPrefix. Repeated calls take time in proportion to the number of matches.
+	// with syskeys.EventPrefix. Repeated calls take time in proportion to the number of matches.
 	Each(prefix string, f func(key, value string, written time.Duration))
 
 	// HasEarlierWrites reports whether the node has received everything that was written before the live entry under

@@ -24,7 +24,7 @@ type Config struct {
 	CameWhileJoining func(*core.Record) bool
 }
 
-// LoopConfig holds the settings and dependencies of [Delays] and [Removals], which call its functions only on the event
+// LoopConfig holds the settings and dependencies of [Delays], which calls its functions only on the event
 // loop. Every field is required.
 type LoopConfig struct {
 	// Ping is the heartbeat interval, gossip.Timers.Ping. The waits for a member are multiples of it.
@@ -43,10 +43,6 @@ type LoopConfig struct {
 	// Core returns the protocol core, which Delays only reads. It is a function because the loop creates the core
 	// after its other parts.
 	Core func() *core.Core
-
-	// Write passes a write straight to the core, without asking [Tracker.IsProtected]. Removals uses it to delete
-	// descriptors.
-	Write func(core.Command)
 
 	// Publish passes changes to [Delays.Filter], and makes the result visible. Delays calls it without changes when a
 	// change has been held for long enough.

@@ -39,8 +39,7 @@ var kindNames = map[core.ChangeKind]string{
 // A node stands in for the event loop of node 1. Its core is empty unless the test calls receive.
 type node struct {
 	*liveness.Tracker
-	removals *liveness.Removals
-	delays   *liveness.Delays
+	delays *liveness.Delays
 
 	t         *testing.T
 	clock     jobs.Clock
@@ -50,8 +49,7 @@ type node struct {
 	isJoining bool
 	lastStamp int64
 
-	written []string // the keys that Removals has deleted
-	shown   []string // the changes that readers have seen
+	shown []string // the changes that readers have seen
 }
 
 // withNode runs f in virtual time, with a node that has published the descriptors of the nodes 1, 2 and 3.
@@ -89,11 +87,9 @@ func withNode(t *testing.T, f func(n *node)) {
 			Tracker:  n.Tracker,
 			Jobs:     jobs.New(jobs.Config{Clock: &n.clock, Post: func(f func()) { n.posted <- f }}),
 			Core:     func() *core.Core { return n.core },
-			Write:    n.write,
 			Publish:  n.publish,
 		}
 		defer cfg.Jobs.StopTimers()
-		n.removals = liveness.NewRemovals(cfg)
 		n.delays = liveness.NewDelays(cfg)
 
 		for id := uint64(1); id <= 3; id++ {
@@ -133,13 +129,6 @@ func (n *node) runPosted() {
 			return
 		}
 	}
-}
-
-func (n *node) write(c core.Command) {
-	if c.Op != core.OpDelete {
-		n.t.Errorf("the command for %s has the operation %v, want a deletion", c.Key, c.Op)
-	}
-	n.written = append(n.written, c.Key)
 }
 
 // publish shows changes to readers, as the event loop does.
@@ -202,16 +191,6 @@ func (n *node) suspicion(id uint64, timeout time.Duration) *core.Record {
 	return n.record(wire.Body{Node: 2}, key, strconv.FormatInt(int64(timeout), 10))
 }
 
-// remove deletes the descriptor of a member, as a program on this node would.
-func (n *node) remove(id uint64) {
-	n.t.Helper()
-	c := core.Command{Op: core.OpDelete, Key: syskeys.Descriptor(id)}
-	if !n.IsProtected(c.Key) {
-		n.t.Fatalf("IsProtected(%q) = false, want true", c.Key)
-	}
-	n.removals.Add(&c, false)
-}
-
 // connect starts the core, and links node 2 to it.
 func (n *node) connect() {
 	out := n.core.Step(n.clock.Now(), core.Input{Kind: core.InStart})
@@ -237,15 +216,6 @@ func (n *node) receive(seq uint64, rec *core.Record) {
 	frame := &wire.Frame{Infos: []wire.Info{info}}
 	out := n.core.Step(n.clock.Now(), core.Input{Kind: core.InFrame, Link: link, Frame: frame})
 	n.publish(out.Changes, n.clock.Now())
-}
-
-// checkWritten checks which keys Removals has deleted since the previous check.
-func (n *node) checkWritten(want ...string) {
-	n.t.Helper()
-	if !slices.Equal(n.written, want) {
-		n.t.Errorf("after %v, the deleted keys are %q, want %q", time.Since(n.clock.Epoch), n.written, want)
-	}
-	n.written = nil
 }
 
 // checkShown checks which changes readers have seen since the previous check.

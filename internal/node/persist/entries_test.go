@@ -73,10 +73,23 @@ func TestNothingIsWrittenWithoutKeepInfos(t *testing.T) {
 		h.change("k=2", "node:8=a")
 		h.setClock(time.Hour)
 		h.want("Await", h.Entries.Await(1), false)
-		h.want("CheckCluster", h.Entries.CheckCluster("other"), nil)
 		h.pass(2 * checkpoint)
 		h.stop()
+		h.want("chunks written", h.chunks, 0)
 		h.wantStored("k=1")
+	})
+}
+
+func TestOnlyBansAreKeptWithoutKeepInfos(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.cfg.KeepInfos = nil
+		h.seed("barred:5=a", "k=1")
+		h.want("restored", describe(h.start()), "barred:5=a")
+		h.change("barred:6=b", "k=2", "node:8=a")
+		h.setClock(time.Hour) // causes a rewrite
+		h.pass(2 * checkpoint)
+		h.stop()
+		h.wantStored("barred:5=a, barred:6=b, k=1")
 	})
 }
 

@@ -75,7 +75,7 @@ func New(cfg Config) *State {
 	s.Entries.writer = s.newWriter("put infos into the store", &s.Entries, backoff.New(infosWriteDelay, maxRetryDelay),
 		slog.LevelError, "failed to persist entries")
 	s.Entries.incarnation = &s.Incarnation
-	if len(cfg.KeepInfos) > 0 {
+	if cfg.Store != nil {
 		owner := infodb.Owner{Node: cfg.NodeID.Load(), Name: cfg.Name, Cluster: cfg.ClusterID}
 		s.Entries.current.Store(infodb.New(s.Entries.store, owner, cfg.Timers))
 	}

@@ -7,6 +7,7 @@
 package nodetest
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -168,4 +170,12 @@ func MustParse(t testing.TB, spec string) resolver.Resolver {
 	r, err := resolver.Parse(spec)
 	Must(t, err)
 	return r
+}
+
+// Forge writes an entry under one of the node's own keys, as a faulty peer or one of an earlier release can. The node must be
+// running.
+func Forge(t T, g *gossip.Gossip, key, val string, ttl time.Duration) {
+	t.Helper()
+	_, err := hook.Of(g).Entries.Put(context.Background(), hook.Entry{Key: key, Value: []byte(val), TTL: ttl})
+	Must(t, err)
 }

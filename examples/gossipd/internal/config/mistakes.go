@@ -142,8 +142,8 @@ func (s *Settings) warnAboutNames(log *slog.Logger) {
 		case strings.ContainsAny(prefix, " ;"):
 			log.Warn("--keep prefix contains a space or semicolon; separate multiple prefixes with commas",
 				"prefix", prefix)
-		case strings.Trim(prefix, quotes) != prefix, strings.Contains(strings.TrimRight(prefix, "*"), "*"):
-			log.Warn("--keep prefix is quoted or has an asterisk before its end, but is matched literally", "prefix", prefix)
+		case strings.Trim(prefix, quotes) != prefix:
+			log.Warn("--keep prefix is quoted, but is matched literally", "prefix", prefix)
 		}
 	}
 	for _, prefix := range s.protectDeletions {

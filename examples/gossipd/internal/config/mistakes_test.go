@@ -64,7 +64,6 @@ func TestMistakes(t *testing.T) {
 		{flags: "--zone=eu–west–1a", want: "typographic dash"},
 		{flags: "--cluster=prod\u2011eu", want: "typographic dash"},
 		{flags: "--store=s --keep='config:'", want: "matched literally"},
-		{flags: "--store=s --keep=user:*:name", want: "matched literally"},
 		{flags: "--protect-deletions=a:;b:", want: "separate multiple prefixes with commas"},
 		{flags: "--protect-deletions=user:*:name"},
 		{flags: "--tls-ca=ca.pem --tls-names=a;b", want: "--tls-names"},

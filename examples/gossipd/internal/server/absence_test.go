@@ -102,11 +102,12 @@ func TestUndeleteBesideOversizedValue(t *testing.T) {
 func TestBackupOfKeysWithReservedPrefix(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withoutSeeds)
-		for _, key := range []string{"node:7:load", "suspect:ann", "sentinel:mode", "barred:7"} {
+		for _, key := range []string{"node:7:load", "suspect:ann", "sentinel:mode"} {
 			if err := a.Node.Put(t.Context(), key, []byte("v"), nil); err != nil {
 				t.Fatal(err)
 			}
 		}
+		a.want("PUT /v1/bar?node=7", "stolen", http.StatusOK, "")
 		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":3}`)
 		a.want("PUT /v1/backup", `{"key":"node:8:load","text":"v"}`, http.StatusOK, `"written":1`)
 		a.want("PUT /v1/backup", `{"key":"node:8","text":"v"}`, http.StatusBadRequest, "reserved")

@@ -43,15 +43,16 @@ func (s *Server) bar(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	// Bar only queues the ban, and a node at --max-keys then drops it. Put reports that, but would wait for a node that
-	// has not started. Only Bar rejects the ID 0.
 	id, status := s.nodeID(node), s.Node.Status()
-	if id == 0 || status.Incarnation == 0 {
-		return struct{}{}, s.Node.Bar(id, string(why))
+	if err := s.Node.Bar(id, string(why)); err != nil || status.Incarnation == 0 {
+		return struct{}{}, withAdvice(err) // Sync would wait for a node that has not started
 	}
-	err = s.Node.Put(r.Context(), banKey(id), why, nil)
-	if id == status.NodeID && errors.Is(err, gossip.ErrStopped) && s.barred(id) {
+	// Bar only queues the ban, and a node that has exhausted even its reserve then drops it.
+	switch err = s.Node.Sync(r.Context()); {
+	case id == status.NodeID && errors.Is(err, gossip.ErrStopped) && s.barred(id):
 		err = nil // the ban has stopped this node
+	case err == nil && !s.barred(id):
+		err = fmt.Errorf("%w: the node has reached Limits.Infos; delete entries or raise the limit", gossip.ErrLimit)
 	}
 	return struct{}{}, withAdvice(err)
 }

@@ -1,6 +1,7 @@
 package viewtest
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -18,11 +19,13 @@ import (
 // keysOf returns the keys that n lists, sorted.
 func keysOf(n *gossiptest.Node) []string { return slices.Sorted(maps.Keys(maps.Collect(n.Infos("")))) }
 
-// remove deletes keys on the node with index i.
+// remove deletes keys on the node with index i, which may refuse the reserved ones.
 func (c *cluster) remove(i int, keys ...string) {
 	c.t.Helper()
 	for _, key := range keys {
-		nodetest.Must(c.t, c.nodes[i].Delete(c.t.Context(), key, nil))
+		if err := c.nodes[i].Delete(c.t.Context(), key, nil); !errors.Is(err, gossip.ErrBadKey) {
+			nodetest.Must(c.t, err)
+		}
 	}
 }
 
@@ -75,7 +78,9 @@ func TestDeletingEveryKeyKeepsMembers(t *testing.T) {
 				pass(100 * time.Millisecond)
 				before := c.nodes[0].Stats().InfosTaken
 				for key, info := range c.nodes[1].Infos("") {
-					nodetest.Must(t, c.nodes[1].Delete(t.Context(), key, opts(info)))
+					if err := c.nodes[1].Delete(t.Context(), key, opts(info)); errors.Is(err, gossip.ErrBadKey) == (key == "flag") {
+						t.Errorf("Delete(%q) = %v, want ErrBadKey only for the reserved keys", key, err)
+					}
 					if _, err := c.nodes[1].GetInfo(key); err != nil && key != "flag" {
 						t.Errorf("after Delete(%q): %v", key, err)
 					}
@@ -91,7 +96,7 @@ func TestDeletingEveryKeyKeepsMembers(t *testing.T) {
 						t.Errorf("node %d lists %q, want %q", i+1, got, reserved)
 					}
 				}
-				c.nodes[2].Crash() // the deletion has been discarded, so it does not hide a later failure
+				c.nodes[2].Crash() // the refused deletion does not hide a later failure
 				pass(8 * time.Second)
 				c.want("node 3 suspected, node 3 failed", 3, members.StateFailed, 0, 1)
 			})
@@ -107,7 +112,7 @@ func TestTombstonesFromPeersKeepMembers(t *testing.T) {
 		for _, key := range []string{"node:1", "node:2", "node:4", gossip.KeySentinel, gossip.KeyClusterID} {
 			nodetest.Must(t, outsider.Delete(t.Context(), key, nil))
 		}
-		nodetest.MustAdd(t, outsider, "node:3", "not a descriptor")
+		nodetest.Forge(t, outsider, "node:3", "not a descriptor", 0)
 		watch, err := c.nodes[1].Watch(t.Context(), "^(node:|sentinel)", nil)
 		nodetest.Must(t, err)
 		go func() {
@@ -128,27 +133,14 @@ func TestTombstonesFromPeersKeepMembers(t *testing.T) {
 }
 
 func TestDeadMemberCanBeRemoved(t *testing.T) {
-	type way struct {
-		remove func(*cluster)
-		within time.Duration // if the member has not failed yet
-	}
-	for name, w := range map[string]way{
-		"Forget": {func(c *cluster) { nodetest.Must(c.t, c.views[1].Forget(3)) }, 10 * time.Millisecond},
-		"Delete": {func(c *cluster) { c.remove(1, "node:3") }, 6 * time.Second},
-		"every key, suspicions first": {func(c *cluster) {
+	for name, remove := range map[string]func(*cluster){
+		"Forget": func(c *cluster) { nodetest.Must(c.t, c.views[1].Forget(3)) },
+		"Delete": func(c *cluster) { c.remove(1, "node:3") },
+		"every key, suspicions first": func(c *cluster) {
 			keys := keysOf(c.nodes[1])
 			slices.Reverse(keys)
 			c.remove(1, keys...)
-		}, 6 * time.Second},
-		"Delete, then Leave": {func(c *cluster) {
-			c.remove(1, "node:3")
-			_, err := c.nodes[1].Leave(c.t.Context())
-			nodetest.Must(c.t, err)
-		}, 6 * time.Second},
-		"Delete, then Stop": {func(c *cluster) {
-			c.remove(1, "node:3")
-			nodetest.Must(c.t, c.nodes[1].Stop())
-		}, 6 * time.Second},
+		},
 	} {
 		for state, after := range map[members.State]time.Duration{
 			members.StateAlive: 0, members.StateSuspect: time.Second, members.StateFailed: 6 * time.Second,
@@ -160,13 +152,12 @@ func TestDeadMemberCanBeRemoved(t *testing.T) {
 					if m, _ := c.views[1].Member(3); m.State != state {
 						t.Fatalf("the member is %v, want %v", m.State, state)
 					}
-					w.remove(c)
-					if state == members.StateFailed {
-						pass(10 * time.Millisecond)
-					} else {
-						pass(w.within)
+					remove(c)
+					pass(10 * time.Millisecond)
+					_, isListed := c.views[0].Member(3)
+					if want := name != "Forget" && state != members.StateFailed; isListed != want {
+						t.Errorf("node 1 lists the member: %v, want %v", isListed, want)
 					}
-					c.wantUnlisted(3, 0)
 					if got := c.events(); strings.Contains(got, "node 3 recovered") {
 						t.Errorf("events %q, want no recovery", got)
 					}
@@ -199,9 +190,13 @@ func TestSuspectedMemberSurvivesDeletion(t *testing.T) {
 // ordinary deletion of the same descriptor.
 func TestHiddenTombstoneIsOvertaken(t *testing.T) {
 	run(t, 4, func(t *testing.T, c *cluster) {
+		outsider := c.startOutsider(5)
+		pass(time.Second)
+		nodetest.Must(t, outsider.Delete(t.Context(), "node:3", nil))
+		c.net.Heal()
 		c.nodes[2].Crash()
-		c.remove(3, "node:3")
-		nodetest.Must(t, c.nodes[3].Stop())
+		_, err := outsider.Join(t.Context(), c.nodes[0].Addr)
+		nodetest.Must(t, err)
 		pass(100 * time.Millisecond)
 		nodetest.Must(t, c.views[1].Forget(3))
 		pass(10 * time.Millisecond)
