@@ -1,5 +1,6 @@
 // Command hello is the program in the README. It joins the nodes named by its arguments, writes one entry, prints
 // the entries of all nodes, and runs until it is killed. LISTEN sets its address, which defaults to ":7946".
+// CLUSTER_KEY sets the key that all nodes share.
 package main
 
 import (
@@ -13,7 +14,11 @@ import (
 
 func main() {
 	ctx := context.Background()
-	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "demo", Listen: os.Getenv("LISTEN"), Seeds: os.Args[1:]})
+	cfg := grapevine.Config{Cluster: "demo", Listen: os.Getenv("LISTEN"), Seeds: os.Args[1:]}
+	if key := os.Getenv("CLUSTER_KEY"); key != "" { // required, except on loopback
+		cfg.Keys = [][]byte{[]byte(key)}
+	}
+	node, err := grapevine.Start(ctx, cfg)
 	if err != nil {
 		log.Fatal(err)
 	}
