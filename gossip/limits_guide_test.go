@@ -21,7 +21,7 @@ func TestCeilingsInGuide(t *testing.T) {
 		"`Limits.Key`":                  {"config.go", "&l.Key,"},
 		"`Limits.Value`":                {"config.go", "&l.Value,"},
 		"`Limits.Commands`":             {"config.go", "&l.Commands,"},
-		"`Limits.CommandBytes`":         {"config.go", "&l.CommandBytes,"},
+		"`Limits.CommandBytes`":         {"config.go", "defaultCommandBytes int64 ="},
 		"`WatchOptions.Buffer`":         {"watch.go", "opts.Buffer ="},
 		"Entries listed":                {"bulk.go", "maxRefusedEntries ="},
 		"Prefixes that":                 {"usage.go", "maxPrefixes ="},

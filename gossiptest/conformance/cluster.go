@@ -47,6 +47,7 @@ func soakCluster(ctx context.Context, tr *transportTrial) {
 		g, err := gossip.New(gossip.Config{
 			ClusterID: "conformance", NodeID: gossip.NodeID(id), Seed: uint64(len(stops) + 1),
 			Transport: transport.Wrap(tr.ts[len(stops)], losses.watch), Resolvers: []resolver.Resolver{resolver.Static(tr.ts[0].Addr())},
+			Limits: gossip.Limits{Bytes: 1 << 30, CommandBytes: 64 << 20}, // the defaults depend on the memory limit
 			Timers: gossip.Timers{Ping: 5 * time.Second, Dial: tr.patience()},
 		})
 		tr.must(err)

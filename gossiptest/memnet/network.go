@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/sim/nethook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -120,7 +121,7 @@ type linkSetting struct {
 }
 
 // networkName is the network name in the addresses of endpoints.
-const networkName = "mem"
+const networkName = simhook.Network
 
 const defaultMaxFrame = 4 << 20
 

@@ -120,6 +120,32 @@ func TestBytesPerEntry(t *testing.T) {
 	}
 }
 
+// TestHeapPerCountedByte measures the ratio on which the default of Limits.Bytes depends. The allocator wastes the most on
+// values just above 32 KiB.
+func TestHeapPerCountedByte(t *testing.T) {
+	nodetest.SkipIfShort(t, "fills a large heap")
+	for _, size := range []int{0, 100, 4100, 32<<10 + 1, 1 << 20} {
+		withPair(t, func(p *pair) {
+			measure := func(n int) int {
+				g, stop := p.start("writer")
+				p.writeAll(g, n, func(key string) error {
+					return g.Put(p.t.Context(), key, make([]byte, size), &gossip.WriteOptions{TTL: time.Hour})
+				})
+				must(p.t, stop())
+				time.Sleep(5 * time.Second)
+				return heap.Live()
+			}
+			before := measure(0)
+			used := measure(min(entries(), 20<<20/(size+1))) - before
+			ratio := float64(used) / float64(p.receiver.Usage().Bytes)
+			p.t.Logf("values of %d bytes: %.2f bytes of heap per counted byte", size, ratio)
+			if ratio > 1.4 {
+				p.t.Errorf("the ratio is %.2f, want at most 1.4", ratio)
+			}
+		})
+	}
+}
+
 // TestBytesPerAnnouncement measures what an announcement costs, including a key of 20 bytes and a value of 9.
 func TestBytesPerAnnouncement(t *testing.T) {
 	nodetest.SkipIfShort(t, "fills a large heap")

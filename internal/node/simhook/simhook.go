@@ -78,6 +78,9 @@ type NodeTraits struct {
 	WaitsForReadiness bool // Config.DrainUntilReady, which grapevine.Config.WaitReady sets
 }
 
+// Network is the network name in the addresses of a test's in-memory network.
+const Network = "mem"
+
 // NameRecorder is an optional interface of a transport.Transport that belongs to a test's network, whose faults can then
 // find a node by its name, however the node was started.
 type NameRecorder interface {

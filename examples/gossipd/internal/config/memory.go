@@ -52,8 +52,8 @@ func (m memoryLimit) lower(other memoryLimit) memoryLimit {
 	return m
 }
 
-// entryBytes returns the default of --max-bytes. It is a quarter of the heap, because the entries can take twice
-// their limit (with tombstones, and concurrent writes on other nodes), and the rest is for buffers and garbage.
+// entryBytes returns the default of --max-bytes. It is the share of the heap that gossip.Limits.Bytes defaults to. The
+// daemon sets the limit itself, because it knows of more limits than the runtime does, and may exceed DefaultMaxBytes.
 func (m memoryLimit) entryBytes() int64 { return m.heap / 4 }
 
 // withinAddressSpace returns m, lowered to what a process with pointers of the given number of bits can address.

@@ -11,6 +11,8 @@ import (
 	"testing/fstest"
 	"testing/synctest"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 func TestMemoryHigh(t *testing.T) {
@@ -130,5 +132,17 @@ func TestCountsBeyondTheMemory(t *testing.T) {
 		if strings.Contains(text.String(), "--max-users may not fit") != warns {
 			t.Errorf("with %d users, the log is %q, want a warning: %t", users, &text, warns)
 		}
+	}
+}
+
+func TestEntryBytesIsTheLibrarysDefault(t *testing.T) {
+	m := memoryLimit{heap: 1 << 30}
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(m.heap))
+	g, err := gossip.New(gossip.Config{Transport: stubTransport{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, want := m.entryBytes(), g.Status().BytesLimit; got != want {
+		t.Errorf("entryBytes = %d, want %d", got, want)
 	}
 }
