@@ -211,6 +211,10 @@ func TestKeepInfosWithAsterisk(t *testing.T) {
 				if _, err := gossip.New(cfg); !errors.Is(err, gossip.ErrConfig) {
 					t.Errorf("New with KeepInfos %q: %v, want ErrConfig", expression, err)
 				}
+				_, err := gossip.New(gossip.Config{Transport: cfg.Transport, ProtectDeletions: []string{expression}})
+				if !errors.Is(err, gossip.ErrConfig) {
+					t.Errorf("New with ProtectDeletions %q: %v, want ErrConfig", expression, err)
+				}
 			}
 		})
 	}
