@@ -10,8 +10,7 @@ unset GOWORK # the published nested modules need their go.work files to build ag
 # These are the two releases that the Go project supports.
 previous_go=go1.26.8 newest_go=go1.27.3
 
-# upgrade_from is the commit of the latest release, from which some checks upgrade.
-upgrade_from=5d2ec4d3
+. .ci/released/commits.sh
 
 # seed is the first random seed of every search. It is fixed by default, so that a result does not depend on luck.
 seed=${GRAPEVINE_SEED:-1}
@@ -115,7 +114,7 @@ library_packages() {
 # build_released_gossipd extracts the latest release into $out/released, and builds its gossipd as $out/gossipd-released.
 build_released_gossipd() {
 	mkdir "$out/released"
-	git archive "$upgrade_from" | tar -x -C "$out/released"
+	git archive "$release_commit" | tar -x -C "$out/released"
 	go -C "$out/released/examples/gossipd" build -o "$out/gossipd-released" .
 }
 

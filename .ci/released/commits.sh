@@ -1,5 +1,5 @@
 # The latest release, with which this tree must be compatible. Each earlier release is covered only by the stores that it has
-# written; see internal/acceptance/frozentest. Source this file after lib.sh.
+# written; see internal/acceptance/frozentest. lib.sh sources this file.
 
 release=13
 release_commit=5d2ec4d3bfb836a454de51ffb979792528bb198f
