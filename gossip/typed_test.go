@@ -107,6 +107,31 @@ func TestKeyReturnsDecodeError(t *testing.T) {
 	})
 }
 
+// TestKeyReturnsEncodeError checks that Put writes nothing if the codec fails or the value exceeds MaxSize.
+func TestKeyReturnsEncodeError(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := start(t, config(net, 7))
+		boom := errors.New("boom")
+		broken := gossip.Codec[string]{Encode: func(string) ([]byte, error) { return nil, boom }, Decode: strictCodec.Decode}
+		for _, tt := range []struct {
+			key  gossip.Key[string]
+			want error
+			text string
+		}{
+			{key: gossip.NewKey("f", broken, nil), want: boom, text: `encode "f:1": boom`},
+			{key: gossip.NewKey("f", strictCodec, &gossip.KeyOptions{MaxSize: 2}), want: gossip.ErrTooLarge,
+				text: `encode "f:1": gossip: too large: 3 bytes exceed MaxSize (2)`},
+		} {
+			err := tt.key.For("1").Put(t.Context(), g, "old", nil)
+			var bad *gossip.EncodeError
+			if !errors.As(err, &bad) || bad.Key != "f:1" || !errors.Is(err, tt.want) || err.Error() != tt.text {
+				t.Errorf("Put = %v, want an EncodeError with text %q", err, tt.text)
+			}
+			wantInfo(t, g, "f:1", "")
+		}
+	})
+}
+
 func TestKeyErrors(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))

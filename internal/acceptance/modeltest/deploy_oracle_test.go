@@ -74,7 +74,7 @@ type ledger struct {
 	backup map[string]gossip.Info // the latest backup, or nil
 
 	counts    map[string]int  // how much was checked
-	exercised map[string]bool // the methods and options with which writes have been made, such as "Key.Set"
+	exercised map[string]bool // the methods and options with which writes have been made, such as "Key.Put"
 }
 
 func newLedger() ledger {

@@ -202,11 +202,11 @@ func (f *fleet) repair(r *rand.Rand) {
 var notWrites = map[string]string{
 	"Gossip": `Callbacks CheckReady Clock Connected Done Explain GetInfo GetInfoProto GetInfosAsJSON GetNodeDescriptor GetNodeID
 		GetNodeIDAddress GetSystemConfig Incoming Infos InfosAfter MaxHops NodeName Outgoing Revision Stats Status Usage WriteInfosAsJSON
-		RegisterCallback RegisterInfoCallback RegisterSystemConfigCallback Watch WatchBatches
+		RegisterCallback RegisterSystemConfigCallback Watch WatchBatches
 		Sync WaitCaughtUp WaitFor WaitJoined WaitMissing WaitReady WaitRestored WaitRevision WaitStored
 		Bar Bootstrap Gossip Join Leave Run SetNodeDescriptor SetResolvers Shutdown Start Stop Unbar`,
 	"Node": `Addr Call Close Handle Members MembersVersion Subscribe WatchMembers`,
-	"Key":  `All Follow FollowFamily For Read ReadFamily ShowAsJSON String Suffix Value View WaitFor Watch WatchFamily`,
+	"Key":  `Follow FollowFamily For Read ReadFamily ShowAsJSON String Suffix View WaitFor`,
 }
 
 // Most faults lie where one way to write meets another feature, so each new way must be added to the plans.
