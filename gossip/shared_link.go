@@ -56,14 +56,15 @@ type link struct {
 	isCaller   bool        // whether the peer sent a one-off request instead of a handshake
 	reason     wire.Reason // why the link was dialed, from the peer's handshake
 	confirms   bool        // whether the peer responds to requests for confirmations (rule W1), from its handshake
-	isDialOnly bool        // whether the peer's handshake says that it accepts no links	// sending is true from the time a frame is passed to the writer until the loop learns that it was sent.
-	sending    bool
-	closing    bool // whether k.out has been closed
-	closeErr   error
-	badFrame   error       // the decoding error, if the peer sent an invalid frame
-	refusal    error       // the reason, if either end refused the link
-	reported   bool        // whether the core has emitted an event for this link
-	stopTimer  func() bool // cancels the timeout that links.close sets for the final frame; may be nil
+	isDialOnly bool        // whether the peer's handshake says that it accepts no links
+	// sending is true from the time a frame is passed to the writer until the loop learns that it was sent.
+	sending   bool
+	closing   bool // whether k.out has been closed
+	closeErr  error
+	badFrame  error       // the decoding error, if the peer sent an invalid frame
+	refusal   error       // the reason, if either end refused the link
+	reported  bool        // whether the core has emitted an event for this link
+	stopTimer func() bool // cancels the timeout that links.close sets for the final frame; may be nil
 
 	mayMeetStranger bool // from the core.Dial that opened the link
 

@@ -271,7 +271,7 @@ func outcomeOf(ctx context.Context, err error) outcome {
 		return failedTimeout
 	case done != nil && errors.Is(err, done), errors.Is(err, ErrDraining), errors.Is(err, gossip.ErrStopped):
 		return interrupted
-	case errors.Is(err, ErrUnreachable), errors.Is(err, ErrMemberFailed), errors.Is(err, ErrDialOnly):
+	case errors.Is(err, ErrUnreachable), errors.Is(err, ErrMemberFailed):
 		return failedUnreachable
 	case errors.Is(err, ErrUnknownMember):
 		return failedUnknownMember

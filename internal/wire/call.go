@@ -44,7 +44,7 @@ type Call struct {
 	GoAway  bool
 	Retire  bool
 
-	// The following fields are only sent to a peer with [CapCallParts].
+	// The following fields belong to [CapCallParts], which both ends of a call connection must support.
 	Size, Offset, Limit uint64
 	Ping, Pong          uint64
 	PingAt              uint64 // in microseconds

@@ -104,7 +104,7 @@ func (p *Port) introduce(self uint64, k *callLink, g *greeting, isResponse bool)
 		}
 	}
 	return &hook.Conn{Link: k, NodeID: g.nodeID, Incarnation: g.Incarnation, Name: remote.SanitizeName(g.Name),
-		Cluster: g.ClusterID, Addr: k.addr, Names: g.names, Caps: g.Caps, IsWarming: g.Warming, Self: self}, why
+		Cluster: g.ClusterID, Addr: k.addr, Names: g.names, IsWarming: g.Warming, Self: self}, why
 }
 
 // refusal returns the reason to refuse the sender of g, or 0.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -42,8 +41,7 @@ type Conn struct {
 	Name, Cluster       string
 	Addr                transport.Addr
 	Names               []string // as authenticated by the transport, or by that of a relay
-	Caps                wire.Caps
-	IsWarming           bool // during the handshake, the peer was draining until it is ready
+	IsWarming           bool     // during the handshake, the peer was draining until it is ready
 
 	Self uint64 // the node ID that the local node presented
 }
