@@ -87,16 +87,17 @@ func (g *Gossip) describe(desc *NodeDescriptor) error {
 	return err
 }
 
-// bareOwnDescriptor returns the descriptor in the write c if it is this node's own, and lacks the fields that the node
-// fills in. Otherwise it returns nil. Without those fields, other members would not know the node's limits, hubs or
-// capabilities, or that it is draining.
-func (g *Gossip) bareOwnDescriptor(c *command) *NodeDescriptor {
+// ownDescriptorIn returns the descriptor in the write c if it is this node's own, and otherwise nil. As an ordinary entry it
+// could expire, or lack the fields that tell other members the node's limits, hubs and capabilities, and whether it is draining.
+//
+// An imported copy of the entry stays an ordinary write, so that it loses to the current descriptor.
+func (g *Gossip) ownDescriptorIn(c *command) *NodeDescriptor {
 	id, _ := descriptorNode(c.Key)
 	if c.Op != core.OpAdd || id == 0 || id != g.GetNodeID() {
 		return nil
 	}
 	desc := new(NodeDescriptor)
-	if desc.UnmarshalVT([]byte(c.Value)) != nil || desc.Forgets {
+	if desc.UnmarshalVT([]byte(c.Value)) != nil || desc.Forgets && c.versioned {
 		return nil
 	}
 	return desc
@@ -111,9 +112,10 @@ func (g *Gossip) submitDescriptor(c *command, desc *NodeDescriptor) error {
 	if err != nil {
 		return err
 	}
-	c.Command = complete.Command
-	c.mode = writeMode{}
+	write, mode := c.Command, c.mode
+	c.Command, c.mode = complete.Command, writeMode{}
 	if err := g.enqueue(c); err != nil {
+		c.Command, c.mode = write, mode // Put submits c again once the queue has room
 		return err
 	}
 	g.rememberDescriptor(desc)

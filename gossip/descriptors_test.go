@@ -250,10 +250,16 @@ func TestOwnDescriptorWrittenAsEntry(t *testing.T) {
 	}
 	for name, write := range map[string]func(*gossip.Gossip) error{
 		"AddInfoProto": func(g *gossip.Gossip) error { return g.AddInfoProto(key, desc, time.Second) },
-		"Replicas":     put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Replicas: 1} }),
-		"Ephemeral":    put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Ephemeral: true} }),
-		"Version":      put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Version: time.Now()} }),
-		"Repair":       put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Version: time.Now(), Repair: true} }),
+		"edited copy": func(g *gossip.Gossip) error {
+			var own gossip.NodeDescriptor
+			err := g.GetInfoProto(key, &own)
+			own.Build = desc.Build
+			return errors.Join(err, g.AddInfoProto(key, &own, time.Second))
+		},
+		"Replicas":  put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Replicas: 1} }),
+		"Ephemeral": put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Ephemeral: true} }),
+		"Version":   put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Version: time.Now()} }),
+		"Repair":    put(func() *gossip.WriteOptions { return &gossip.WriteOptions{Version: time.Now(), Repair: true} }),
 		"AddInfos": func(g *gossip.Gossip) error {
 			return g.AddInfos(context.Background(), maps.All(map[string]gossip.Info{key: {Value: value}}))
 		},
@@ -280,4 +286,28 @@ func TestOwnDescriptorWrittenAsEntry(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestOwnDescriptorWaitsForFullQueue(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		cfg := config(net, 1)
+		cfg.Limits.Commands = 2
+		g := nodetest.New(t, cfg)
+		for g.AddInfo("k", nil, 0) == nil {
+		}
+		value, err := proto.Marshal(&gossip.NodeDescriptor{NodeId: 1, Build: "v2"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		done := make(chan error)
+		go func() { done <- g.Put(t.Context(), gossip.MakeNodeIDKey(1), value, nil) }()
+		pass(time.Millisecond)
+		defer g.Start(t.Context())()
+		if err := errors.Join(<-done, g.SetDraining(true)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := g.GetNodeDescriptor(1); got.GetBuild() != "v2" {
+			t.Errorf("after SetDraining, the descriptor is %v, %v, want the build v2", got, err)
+		}
+	})
 }

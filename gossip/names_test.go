@@ -241,19 +241,20 @@ func TestHostileNames(t *testing.T) {
 			var o nodetest.Observed
 			cfg := config(net, 1)
 			cfg.Logger, cfg.Observer = text.Logger(slog.LevelDebug), o.Observer()
-			g, b := start(t, cfg), start(t, config(net, 2))
+			g := start(t, cfg)
 
 			nodetest.NewPeer(t, net).Connect(cfg.Transport.Addr(), hello(func(r *gossippb.Request) {
 				r.Hello.ClusterId, r.Hello.Name = "other", name
 			}))
 
 			desc := nodetest.Descriptor(2, "n2")
-			desc.Name, desc.Forgets = name, true // the node publishes a complete descriptor without checking it
+			desc.Name = name
 			value, err := desc.MarshalVT()
 			if err != nil {
 				t.Fatal(err)
 			}
-			mustAdd(t, b, gossip.MakeNodeIDKey(2), string(value))
+			client := nodetest.NewCaller(2, 1)
+			client.Call(t, g, client.Write(gossip.MakeNodeIDKey(2), string(value), time.Now()))
 			pass(time.Second)
 			if got, err := g.GetNodeDescriptor(2); err != nil || got.GetName() != name {
 				t.Fatalf("GetNodeDescriptor = %v, %v, want the hostile one", got, err)

@@ -103,7 +103,7 @@ func (g *Gossip) submit(c *command) (err error) {
 	if c.TTL < 0 {
 		return fmt.Errorf("%w: negative ttl %v", ErrConfig, time.Duration(c.TTL))
 	}
-	if desc := g.bareOwnDescriptor(c); desc != nil {
+	if desc := g.ownDescriptorIn(c); desc != nil {
 		return g.submitDescriptor(c, desc)
 	}
 

@@ -27,7 +27,6 @@ type nodeConfig struct {
 	ping, dial time.Duration // the timers; 0 means the default
 }
 
-
 // A layout describes a cluster and its bottleneck.
 type layout struct {
 	nodes    int

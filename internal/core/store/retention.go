@@ -26,9 +26,6 @@ const (
 // isLasting reports whether a record of class c is a lasting deletion, whose eviction can bring a key back for good.
 func (c GCClass) isLasting() bool { return c == Recent || c == Aged }
 
-// isBrief reports whether a record of class c is a bounded tombstone that is collected before it would age.
-func (c GCClass) isBrief() bool { return c == Brief || c == Withdrawn }
-
 // Retention returns how long a tombstone is retained before it is garbage-collected, in nanoseconds.
 func Retention(tombstoneTTL int64) int64 {
 	return retentionFactor * min(tombstoneTTL, MaxDuration/retentionFactor)
