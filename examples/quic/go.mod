@@ -4,7 +4,7 @@ go 1.26.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270104223041-8d65ac2f05c6
+	github.com/grapevine-go/grapevine v0.0.0-20270105111935-0e7ec980fb0d
 	github.com/quic-go/quic-go v0.67.0
 )
 
@@ -14,5 +14,6 @@ require (
 	golang.org/x/crypto v0.60.0 // indirect
 	golang.org/x/net v0.64.0 // indirect
 	golang.org/x/sys v0.50.0 // indirect
+	golang.org/x/text v0.44.0 // indirect
 	google.golang.org/protobuf v1.34.1 // indirect
 )

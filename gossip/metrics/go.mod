@@ -4,7 +4,7 @@ go 1.25.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270104223041-8d65ac2f05c6
+	github.com/grapevine-go/grapevine v0.0.0-20270105111935-0e7ec980fb0d
 	github.com/prometheus/client_golang v1.16.0 // v1.16.0: older versions make importers load 400 more modules
 )
 
@@ -21,5 +21,6 @@ require (
 	github.com/prometheus/common v0.42.0 // indirect
 	github.com/prometheus/procfs v0.10.1 // indirect
 	golang.org/x/sys v0.21.0 // indirect
+	golang.org/x/text v0.16.0 // indirect
 	google.golang.org/protobuf v1.34.1 // indirect
 )
