@@ -238,6 +238,11 @@ func TestDefaultDescriptorIgnoresCommandLimit(t *testing.T) {
 // A descriptor that the application writes under the node's own key must keep the fields that the node fills in. Without
 // them, other members would not know the node's limits or capabilities, or that it is draining.
 func TestOwnDescriptorWrittenAsEntry(t *testing.T) {
+	t.Run("new", func(t *testing.T) { writeOwnDescriptor(t, false) })
+	t.Run("edited copy of the entry", func(t *testing.T) { writeOwnDescriptor(t, true) })
+}
+
+func writeOwnDescriptor(t *testing.T, isCopy bool) {
 	key, desc := gossip.MakeNodeIDKey(1), &gossip.NodeDescriptor{NodeId: 1, Build: "v2"}
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
@@ -247,6 +252,11 @@ func TestOwnDescriptorWrittenAsEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		want.Build = desc.Build
+		if isCopy {
+			if err := a.AddInfoProto(key, &want, time.Second); err != nil {
+				t.Fatal(err)
+			}
+		}
 		for _, want.Draining = range []bool{false, true} {
 			if err := a.SetDraining(want.Draining); err != nil {
 				t.Fatal(err)
