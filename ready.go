@@ -20,7 +20,7 @@ import (
 //
 // A bootstrap can lose data, and the reason can name keys and other nodes, so only local requests get either. Any other
 // request gets the same status for a probe, but no reason, and status 403 for a bootstrap. A request is local if it
-// meets these conditions, as those of curl on the node's machine, kubectl exec and kubectl port-forward do:
+// meets these conditions, which hold for curl on the node's machine, kubectl exec and kubectl port-forward:
 //
 //   - It arrives over a Unix socket, or over loopback with "localhost" or a loopback address as its Host.
 //   - It shows no sign of a proxy: a header such as Forwarded, X-Forwarded-For or Via, or the protocol HTTP/1.0. A proxy

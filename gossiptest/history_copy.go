@@ -33,7 +33,7 @@ type original struct {
 func (c copies) assign(dst, src reflect.Value) {
 	t := src.Type()
 	if t == reflect.TypeFor[sync.Mutex]() || t == reflect.TypeFor[sync.RWMutex]() {
-		return // nobody would unlock the copy
+		return // a copy of a locked mutex would stay locked
 	}
 	if isShared(src) {
 		dst.Set(src)

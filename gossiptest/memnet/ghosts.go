@@ -42,7 +42,7 @@ func (n *Network) noteFault(addrs []transport.Addr, roles ...role) {
 }
 
 // ghostFault describes the first fault that names only nodes that never existed, for the test on the given goroutine. It
-// returns "" if there is none.
+// returns "" if no fault does.
 //
 // A fixture may describe more nodes than one test starts. So a fault is excused if its loop has also named a real node, or if all
 // real nodes have been passed in its place too.
