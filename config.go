@@ -73,8 +73,8 @@ type Config struct {
 	// A seed may also be the text form of any address in the network of the node's transport, such as "ws:10.0.0.1:7946".
 	// With a transport from package msgtransport, a seed such as "redis:*" means any other node on the broker.
 	//
-	// If many seeds do not respond, as in a subnet, set WaitReady. Start may otherwise return before the node has found
-	// its cluster. Among more than eight such seeds, a wrong key or cluster ID may only be logged instead of failing
+	// [Start] waits until a seed leads to a ready node, or until all seeds are running. Among more than eight seeds of
+	// which many do not respond, as in a subnet, a wrong key or cluster ID may only be logged instead of failing
 	// Start, because the node that refuses it may belong to another cluster.
 	Seeds []string
 
@@ -112,15 +112,14 @@ type Config struct {
 	// is empty. It may have any encoding, and at most [gossip.MaxMeta] bytes.
 	Meta []byte
 
-	// WaitReady makes [Start] wait until the node holds the cluster's data; see [gossip.Gossip.CheckReady]. By
-	// default, Start returns even if the node has reached no other node, or is missing entries.
+	// WaitReady makes [Start] wait for the cluster's data in all cases; see [gossip.Gossip.CheckReady]. By default, Start
+	// does not wait for a seed on this machine that refuses the connection, nor for any seed once the node has restored
+	// the entries of an earlier run in which it was ready.
 	//
-	// Set WaitReady in production, so that a rolling update cannot replace the nodes that have the data with empty
-	// ones. It requires Seeds or Resolvers. If no node of the cluster is ready, the nodes wait until every seed is
-	// running, or until an operator calls [gossip.Gossip.Bootstrap]. A service that can rebuild its data avoids
-	// that wait by calling Bootstrap in Setup.
+	// WaitReady requires Seeds or Resolvers. If no node of the cluster is ready, the nodes wait until every seed is
+	// running, or until an operator calls [gossip.Gossip.Bootstrap], so they cannot start one at a time.
 	//
-	// Until the node is ready, other members see it as draining, and so choose it for no work. A request can still
+	// With WaitReady, until the node is ready, other members see it as draining, and so choose it for no work. A request can still
 	// reach it, for example from a member that chose the node just before it restarted. If that member still lists
 	// the node as ready, the call fails with calls.ErrDraining. If the member already lists it as draining, the
 	// node handles the call. A handler should therefore begin with [gossip.Gossip.WaitReady]. For the same reason,
@@ -162,7 +161,7 @@ type Config struct {
 	// The host's network replaces Listen, Advertise, Seeds, Keys and TLS, and its clock is the default Clock. Its
 	// store replaces Dir. As in production, the node persists nothing unless Dir, Persist or Store is set.
 	//
-	// A simulation starts its hosts one after another, so with WaitReady, Start calls Bootstrap the first time that
+	// A simulation starts its hosts one after another, so Start calls Bootstrap the first time that
 	// it runs on the first host. Clusters of clients do not count; see gossiptest.NewCluster. If all hosts are down later,
 	// each of them waits for the first three when it restarts. Hosts that a fault has crashed recover automatically.
 	// Cluster.Start waits for its host, so give each such call its own Sim.At, or call Bootstrap on one node.

@@ -331,11 +331,15 @@ func TestStoppingWithCountsThatDoNotFit(t *testing.T) {
 	}{
 		{name: "Shutdown", stop: (*grapevine.Node).Shutdown, want: gossip.ErrLimit},
 		{name: "Stop", stop: (*grapevine.Node).Stop, want: gossip.ErrLimit},
-		{name: "Close", stop: func(n *grapevine.Node, _ context.Context) error { return n.Close() }},
+		{name: "Close", stop: func(n *grapevine.Node, _ context.Context) error { return n.Close() }, want: gossip.ErrLimit},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			n := start(t, grapevine.Config{Name: "a", Transport: gossiptest.NewNetwork(nil, nil).Listen("a"),
-				Configure: func(cfg *gossip.Config) { cfg.Limits.WriterBytes = 10_000 }})
+			n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Name: "a", Logger: quiet,
+				Transport: gossiptest.NewNetwork(nil, nil).Listen("a"),
+				Configure: func(cfg *gossip.Config) { cfg.Seed, cfg.Limits.WriterBytes = 1, 10_000 }})
+			if err != nil {
+				t.Fatal(err)
+			}
 			for i := range 100 {
 				c, _ := counter.New(n.Gossip, fmt.Sprint("hits:", i)) // the name is valid
 				c.Add(1)

@@ -1,9 +1,11 @@
 package grapevine_test
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,13 +42,23 @@ func TestReadyHandlerBootstrap(t *testing.T) {
 	} {
 		t.Run(c.method+" "+c.query, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				node, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "demo", Logger: quiet,
-					Transport: memnet.New(nil, nil).Listen("a"), Resolvers: []resolver.Resolver{resolver.Static()},
-					Configure: func(cfg *gossip.Config) { cfg.Seed = 1 }})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer node.Close()
+				ctx, cancel := context.WithCancel(t.Context())
+				created := make(chan *grapevine.Node)
+				var starting sync.WaitGroup
+				defer starting.Wait()
+				defer cancel()
+				starting.Go(func() {
+					node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "demo", Logger: quiet,
+						Transport: memnet.New(nil, nil).Listen("a"), Resolvers: []resolver.Resolver{resolver.Static()},
+						Configure: func(cfg *gossip.Config) { cfg.Seed = 1 },
+						Setup:     func(n *grapevine.Node) error { created <- n; return nil }})
+					if err == nil {
+						<-ctx.Done()
+						node.Close()
+					}
+				})
+				node := <-created
+				time.Sleep(time.Minute)
 				w := httptest.NewRecorder()
 				grapevine.ReadyHandler(node).ServeHTTP(w, localRequest(c.method, "/ready?"+c.query))
 				if w.Code != c.want {

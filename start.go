@@ -22,13 +22,19 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Start starts a node, and returns once the node has joined the cluster and received its entries and members, or
-// has found that no other node is reachable. A node whose seeds did not answer logs a warning and keeps trying them.
-// With [Config.WaitReady], Start instead waits until the node is ready. The caller must call [Node.Shutdown] or
-// [Node.Close].
+// Start starts a node, and returns once the node is ready: it has joined the cluster, and holds the cluster's entries and
+// members. A node without seeds is ready immediately. The caller must call [Node.Shutdown] or [Node.Close].
+//
+// A node that reaches no ready node waits until all of its seeds are running, because one of them may hold the last copy of
+// the data. Meanwhile its log names the missing seeds. So that nodes can start one at a time, it does not wait for a seed on
+// this machine that refuses the connection, nor for any seed if it has restored the entries of an earlier run in which it
+// was ready; see [Config.Persist]. [Config.WaitReady] removes both exceptions. A service that can rebuild its data need never
+// wait for a seed, and says so with
+//
+//	Setup: (*grapevine.Node).Bootstrap
 //
 // The context limits only the start, and canceling it later does not stop the node. Give it a deadline if the start
-// must not wait indefinitely for a slow peer or disk. Start does not modify cfg.
+// must not wait indefinitely for a seed or a slow disk. Start does not modify cfg.
 //
 // If Start fails, it first releases everything that it has acquired, as [Node.Close] does and within the same time limits.
 // The error wraps:
@@ -38,7 +44,7 @@ import (
 //   - [transport.ErrUnauthorized] or [gossip.ErrOtherCluster] if the seeds refuse the node, although in a long list
 //     a refusal may only be logged (see [Config.Seeds]);
 //   - [gossip.ErrLimit] if the cluster has reached [gossip.Limits.Origins] of this node or of its seeds;
-//   - context.Cause(ctx) if ctx is done first, and then also [gossip.ErrNotReady] with Config.WaitReady;
+//   - context.Cause(ctx) if ctx is done first, and then also [gossip.ErrNotReady], with what the node was waiting for;
 //   - the error of Config.Setup;
 //   - any error of [gossip.Gossip.Run], such as [gossip.ErrDuplicateNodeID].
 func Start(ctx context.Context, cfg Config) (*Node, error) {
@@ -56,7 +62,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	err := n.start(ctx, &cfg)
 	hasReturned = true
 	if err != nil {
-		if cfg.WaitReady && contexts.Err(ctx) != nil && errors.Is(err, context.Cause(ctx)) && !errors.Is(err, gossip.ErrNotReady) {
+		if contexts.Err(ctx) != nil && errors.Is(err, context.Cause(ctx)) && !errors.Is(err, gossip.ErrNotReady) {
 			err = fmt.Errorf("%w: %w", err, gossip.ErrNotReady)
 		}
 		closeErr := n.Close()
@@ -68,9 +74,15 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
+// bootstrapAdvice tells the author of a program how to end a wait of Start.
+const bootstrapAdvice = "to bootstrap, set Config.Setup to (*grapevine.Node).Bootstrap: " +
+	"for this start only, or for every start if the service can rebuild its data"
+
 // hint names the field to check for an error that comes from a lower layer, or returns "".
 func (n *Node) hint(err error) string {
 	switch {
+	case errors.Is(err, seeds.ErrWaivable):
+		return " (" + bootstrapAdvice + ")"
 	case n.isCustom && (endpoint.IsMismatch(err) || errors.Is(err, transport.ErrUnauthorized)):
 		return " (check the keys or certificates of Config.Transport)"
 	case endpoint.IsMismatch(err):
@@ -116,6 +128,9 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 		return err
 	}
 	n.Gossip = g
+	if !c.WaitReady {
+		hook.Of(g).ExcuseSeeds()
+	}
 	// Set the descriptor before the node runs, so that no peer ever sees the member without its metadata.
 	if err := n.SetNodeDescriptor(&gossip.NodeDescriptor{Meta: c.Meta}); err != nil {
 		return err
@@ -128,7 +143,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if n.stopView, err = n.view.Start(background); err != nil {
 		return err
 	}
-	if c.WaitReady && n.isFirst {
+	if n.isFirst {
 		if err := n.Bootstrap(); err != nil {
 			return err
 		}
@@ -142,20 +157,27 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if isManual {
 		return err // joining relies on timers, and the test that must fire them is waiting for Start
 	}
+	if why := n.CheckReady(); err == nil && errors.Is(why, gossip.ErrStopped) {
+		return why // Setup has made the node leave, so it would never become ready
+	}
+	defer hook.Of(g).ExplainWait(bootstrapAdvice)()
 	joined := false
 	if err == nil {
 		joined, err = n.waitJoined(ctx)
 	}
-	if c.WaitReady && (err == nil || contexts.Err(ctx) != nil) {
-		return n.WaitReady(ctx) // also explains why the time ran out
+	if err != nil && contexts.Err(ctx) == nil {
+		return err
 	}
-	if why := n.CheckReady(); err == nil && !joined && why != nil && (n.Status().Partitioned || errors.Is(why, seeds.ErrNobody)) {
+	if notReady := n.WaitReady(ctx); notReady != nil { // also explains why the time ran out
+		return notReady
+	}
+	if s := n.Status(); !joined && s.Partitioned && len(s.Attempts) > 0 {
 		n.log(cfg.Logger, func() {
 			cfg.Logger.Warn("node started alone, because it could not join its seeds",
-				nodelog.SelfKey, uint64(n.GetNodeID()), "err", why, nodelog.SelfNameKey, cfg.Name)
+				nodelog.SelfKey, uint64(n.GetNodeID()), "why", fmt.Sprint(s.Attempts), nodelog.SelfNameKey, cfg.Name)
 		})
 	}
-	return err
+	return nil
 }
 
 // run runs the node on a new goroutine, and sets n.stopGossip. Gossip.Start would wait for a slow store without regard to

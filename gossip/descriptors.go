@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -211,6 +212,9 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc = proto.Clone(desc).(*NodeDescriptor)
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
 	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps|wire.CapRollCalls)
+	if g.excusesSeeds.Load() && (len(g.cfg.Resolvers) == 0 || endpoint.IsLocalOnly(g.addr.Network(), g.addr.String())) {
+		desc.Capabilities |= uint64(wire.CapStartsAlone) // it has no seeds, or they are on its own machine
+	}
 	desc.MaxBytes = uint64(g.cfg.Limits.Bytes)
 	desc.DialOnly, desc.Hubs, desc.Draining = g.cfg.DialOnly, nil, g.draining.Load() || g.warmingUp.Load()
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {

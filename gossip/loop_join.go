@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
@@ -31,6 +32,11 @@ type joining struct {
 	caughtUp, ready chan<- struct{} // the channels of Gossip
 	whyNotReady     func() error
 	endWarmUp       func() bool
+
+	excusesSeeds bool          // see hook.Node.ExcuseSeeds
+	hasEntries   chan struct{} // see hook.Node.HasEntries
+	extensions   *hook.Node
+	noteReady    func() // tells the Store
 
 	waiting []*command // pending WaitJoined calls
 

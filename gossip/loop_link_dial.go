@@ -29,6 +29,8 @@ type dials struct {
 	resolvers *seeds.Finder
 	discovery *discovery
 
+	needsLocality func() bool // reports whether the core has a use for core.Input.IsLocal
+
 	open int // number of Transport.Dial calls that have not returned
 
 	// The failed dial that the core is currently handling, for the log.
@@ -44,6 +46,8 @@ type dialing struct {
 	reported bool           // whether the core has been told that the dial failed
 
 	mayMeetStranger bool // see core.Dial; also true for the address of a former peer
+
+	isVacant, isLocal bool // see core.Input; set when Dial has returned an error
 
 	found atomic.Pointer[string] // the name of the node that the transport has chosen for the seed "*", or nil
 }
@@ -83,13 +87,17 @@ func (d *dials) dial(to core.Dial) {
 	}
 
 	addr := d.resolvers.WithServerName(to.Addr)
+	needsLocality := d.needsLocality()
 	d.jobs.Spawn("dial "+redact.URL(k.addr.String()), func() {
 		var conn *remote.Link
 		err := callout.ErrGoexit
 		defer func() {
 			if err != nil {
+				isVacant := endpoint.IsVacant(to.Addr.Network, to.Addr.Address, err)
+				isLocal := isVacant && needsLocality && endpoint.IsOnThisMachine(to.Addr.Network, to.Addr.Address)
 				d.inbox.call(func() {
 					k.release()
+					k.isVacant, k.isLocal = isVacant, isLocal
 					d.failed(k, err)
 				})
 			} else if !d.inbox.put(message{kind: inLinked, link: d.newLink(conn, addr.WithServerName(""), true), body: k}) {
@@ -153,7 +161,7 @@ func (d *dials) failed(k *dialing, err error) {
 	d.noteFound(k)
 	d.attempts.recordDial(k.addr, err, k.mayMeetStranger)
 	d.err, d.failedAddr = err, k.addr
-	in := core.Input{Kind: core.InDialFailed, Dial: k.id}
+	in := core.Input{Kind: core.InDialFailed, Dial: k.id, IsVacant: k.isVacant, IsLocal: k.isLocal}
 	switch {
 	case outOfFiles(err):
 		in.Reason = wire.Busy

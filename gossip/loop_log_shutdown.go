@@ -53,8 +53,11 @@ func (s *shutdownLog) interrupted(err error) {
 	s.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "shutdown was cut short", Err: err})
 }
 
-// unconfirmed logs that no peer has confirmed the node's last writes.
+// unconfirmed logs that no peer has confirmed the node's last writes, unless it has done so before.
 func (s *shutdownLog) unconfirmed() {
+	if s.isUnconfirmed {
+		return
+	}
 	s.isUnconfirmed = true
 	s.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "node is stopping before its peers confirmed its last writes"})
 }

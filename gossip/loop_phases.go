@@ -77,7 +77,7 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 			cfg.Resolvers = c.Resolvers
 		}
 	}
-	cfg.HadStore = last.HadInfos
+	cfg.HadStore, cfg.WasReady = last.HadInfos, last.WasReady()
 
 	if g.tracer != nil {
 		g.tracer.Begin(cfg)
@@ -267,12 +267,15 @@ func (l *loop) drain() {
 
 // endDrain stops waiting for the peers to confirm the last writes.
 func (l *loop) endDrain() {
-	if l.calls[0] != nil {
+	if l.calls[0] != nil && !l.shutdownLog.isHandingOver { // otherwise loop.stop decides
 		l.shutdownLog.unconfirmed()
 	}
 	delete(l.calls, 0)
 	l.isDrained = true
 }
+
+// mayLoseWrites reports whether the node has begun to leave, and may hold the last copy of a write that it does not persist.
+func (l *loop) mayLoseWrites() bool { return l.core.MayLoseWrites(l.store.Entries.Keeps) }
 
 func (l *loop) stopDrainTimers() {
 	for _, t := range l.drainTimers {
@@ -304,6 +307,11 @@ func (l *loop) stop(left []message) error {
 	l.stopDrainTimers()
 	l.jobs.StopTimers()
 	defer l.jobs.StopTimers() // logging during shutdown may start new timers
+
+	if l.state.running && l.mayLoseWrites() { // the handover may still be in progress
+		g.isUnconfirmed.Store(true)
+		l.shutdownLog.unconfirmed()
+	}
 
 	l.links.closeAll()
 	g.callPort.Stop()

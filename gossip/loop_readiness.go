@@ -15,7 +15,7 @@ func (j *joining) checkReady() {
 
 	s := j.state
 	missing, isPartial := j.core.MissingSeeds()
-	found := readiness{
+	facts := readiness{
 		isStarted:       s.incarnation != 0,
 		hasLink:         s.hasLink(),
 		isCaughtUp:      s.caughtUp,
@@ -27,12 +27,22 @@ func (j *joining) checkReady() {
 		isStranded:      j.core.IsStranded(),
 		isTooSmall:      s.caughtUp && j.core.IsTooSmall(),
 		awaitsWithheld:  j.core.AwaitsWithheld(),
-	}.obstacle()
+		awaitsDropped:   j.core.AwaitsDropped(),
+	}
+	if j.excusesSeeds && s.isBootstrapped { // the application accepts whatever fits
+		facts.isCaughtUp = j.isSynced
+		facts.lacksRoom, facts.isTooSmall, facts.awaitsWithheld = false, false, false
+	}
+	found := facts.obstacle()
+	if found == noObstacle && !j.prepareExtensions() {
+		found = copyingLimits
+	}
 
 	if found == noObstacle {
 		j.isReady = j.endWarmUp()
 		if j.isReady {
 			j.linksChanged()
+			j.noteReady()
 			close(j.ready)
 			j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
 		}
@@ -46,6 +56,15 @@ func (j *joining) checkReady() {
 		s.awaited = awaited
 		s.publish()
 	}
+}
+
+// prepareExtensions tells the extensions that the node has the cluster's entries, and reports whether they are ready too.
+func (j *joining) prepareExtensions() bool {
+	if !isClosed(j.hasEntries) {
+		close(j.hasEntries)
+	}
+	prepare := j.extensions.Callbacks().Prepare
+	return prepare == nil || prepare()
 }
 
 // awaitsAdmission reports whether a refusal on the broker keeps a bootstrapped node from being ready. Another node may yet admit it,
@@ -74,6 +93,7 @@ type readiness struct {
 	isStranded      bool // see core.Core.IsStranded
 	isTooSmall      bool // see core.Core.IsTooSmall
 	awaitsWithheld  bool // see core.Core.AwaitsWithheld
+	awaitsDropped   bool // see core.Core.AwaitsDropped
 }
 
 // obstacle decides whether the node is ready. If there are several obstacles, it returns the one that needs an operator
@@ -90,6 +110,8 @@ func (r readiness) obstacle() obstacle {
 		return withheldEntries
 	case r.lacksRoom:
 		return noLink // the node has capacity again, but no peer to ask for the dropped entries
+	case r.awaitsDropped:
+		return droppedByPeers
 	case r.isCaughtUp && r.isConfirmed:
 		return noObstacle
 	case r.isInterrupted:

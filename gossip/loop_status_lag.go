@@ -102,7 +102,7 @@ func (r *lagReporter) warn(now int64) {
 	case r.stats.dropsLargePackets.Load():
 		e.Text = stalled + "check whether the network drops large packets (MTU)"
 	case r.last.Dropped:
-		e.Text = stalled + "it is ready without entries that its peers had no capacity for; raise their limits, " +
+		e.Text = stalled + "it is missing entries that its peers had no capacity for; raise their limits, " +
 			"and keep the nodes that have all entries running"
 	case r.last.Stalled && r.recentPause() != 0:
 		e.Text = stalled + "it was paused or is short of CPU"

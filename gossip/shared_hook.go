@@ -38,6 +38,15 @@ func (g *Gossip) initHook() {
 		Goroutines: &g.goroutines,
 		Abandon:    g.abandon,
 		ExpectRun:  func() { g.called.Store(true) },
+
+		ExcuseSeeds: func() { g.excusesSeeds.Store(true) },
+		ExplainWait: g.explainWait,
+		Unconfirmed: g.lostWrites,
+		HasEntries:  g.hasEntries,
+		Ready:       g.ready,
+		Recheck: func() {
+			g.post("recheck", "", "", func() { g.inbox.call(func() {}) }) // the loop checks after each message
+		},
 	}
 }
 

@@ -51,8 +51,8 @@ func (g *Gossip) whyNoneOnBroker(s *snapshot) error {
 	case s.refusal != nil && g.now().Mono-s.refusedAt < int64(refusalShown): // nodes that share a wrong key find each other
 		return fmt.Errorf("no ready node has answered through the broker, and %w; bootstrap only if that node is the misconfigured one", s.refusal)
 	}
-	return fmt.Errorf("no ready node has answered through the broker, only others that are waiting too (%s); %s",
-		g.otherMembers(), seeds.FirstNodeAdvice)
+	return seeds.Waivable(fmt.Errorf("no ready node has answered through the broker, only others that are waiting too (%s); %s",
+		g.otherMembers(), seeds.FirstNodeAdvice))
 }
 
 // otherMembers lists the other live members, so that an operator can see whether all nodes with a disk have arrived.

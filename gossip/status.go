@@ -300,7 +300,7 @@ type Lag struct {
 	// counts as behind once it has been missing some of a peer's writes for five to ten seconds. Since is reset
 	// when writes arrive promptly again, or when no reachable peer has the missing writes any more.
 	//
-	// A node that has become ready without entries that its peers had no capacity for is behind until the entries
+	// A node that has caught up without entries that its peers had no capacity for is behind until the entries
 	// arrive, or none of its peers is missing entries any more; see [Status.Incomplete].
 	Since time.Time
 

@@ -89,12 +89,13 @@ func (l *loop) initLinks() {
 	}
 
 	l.dials = dials{
-		loopEnv:   l.loopEnv,
-		step:      l.step,
-		attempts:  &l.attempts,
-		links:     &l.links,
-		resolvers: l.resolvers,
-		discovery: &l.discovery,
+		needsLocality: func() bool { return l.joining.excusesSeeds && !l.joining.isReady },
+		loopEnv:       l.loopEnv,
+		step:          l.step,
+		attempts:      &l.attempts,
+		links:         &l.links,
+		resolvers:     l.resolvers,
+		discovery:     &l.discovery,
 	}
 
 	l.isolation = isolation{
@@ -116,6 +117,11 @@ func (l *loop) initLinks() {
 		ready:       g.ready,
 		whyNotReady: g.whyNotReady,
 		endWarmUp:   g.endWarmUp,
+
+		excusesSeeds: g.excusesSeeds.Load(),
+		hasEntries:   g.hasEntries,
+		extensions:   hook.Of(g),
+		noteReady:    func() { l.store.Entries.NoteReady() },
 	}
 
 	l.joinCalls = joinCalls{

@@ -4,11 +4,13 @@ package gossiptest
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // stopTimeout is how long to wait for a node with a manual clock to stop; see goroutines.Stopwatch. After that, the test
@@ -53,7 +55,8 @@ func runUntilStopped(t testing.TB, app App, policy stopPolicy) *runningApp {
 		r.result = app.Run(ctx)
 	}()
 	t.Cleanup(func() {
-		if err := r.end(); err != nil && !r.isStopped.Load() && !t.Skipped() {
+		// A test may end during a partition or at a limit, and the writes that are lost then no longer matter.
+		if err := r.end(); err != nil && !r.isStopped.Load() && !t.Skipped() && !errors.Is(err, hook.ErrLoss) {
 			t.Errorf("gossiptest: %sRun: %v", policy.label, err)
 		}
 	})

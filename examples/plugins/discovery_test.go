@@ -158,7 +158,7 @@ func TestFixedClientID(t *testing.T) {
 			return node{}, err
 		}
 		n, err := grapevine.Start(ctx, grapevine.Config{Cluster: cluster, Name: name, Transport: links,
-			Seeds: []string{"broker:*", "broker:a"}, Logger: g.logger})
+			Seeds: []string{"broker:*", "broker:a"}, Logger: g.logger, Setup: (*grapevine.Node).Bootstrap})
 		return node{Node: n, name: name}, err
 	})
 	log.awaitLine(t, cannotListen, "leave the client ID empty")

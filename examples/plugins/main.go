@@ -188,10 +188,11 @@ func (g group) startNode(ctx context.Context, name string) (node, error) {
 		Cluster:   cluster,
 		Name:      fullName,
 		Transport: links,                // the node closes it, even if Start fails
-		Seeds:     []string{"broker:*"}, // any other node that has this seed; a service would also set WaitReady
+		Seeds:     []string{"broker:*"}, // any other node that has this seed
 		Store:     store,
 		Persist:   persist,
 		Logger:    g.logger,
+		Setup:     (*grapevine.Node).Bootstrap, // the greetings can be rebuilt, so do not wait for silent nodes
 	})
 	return node{Node: n, prefix: g.prefix, name: name}, err
 }

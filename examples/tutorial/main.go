@@ -67,7 +67,6 @@ func main() {
 	if key := os.Getenv("CLUSTER_KEY"); key != "" { // required, except on loopback
 		cfg.Keys = [][]byte{[]byte(key)}
 	}
-	cfg.WaitReady = len(cfg.Seeds) > 0
 	s, err := start(ctx, cfg, "http://"+web)
 	if err != nil {
 		log.Fatal(err)

@@ -15,7 +15,7 @@ func TestStart(t *testing.T) {
 		host := gossiptest.NetworkHost(t, nil)
 		var last *service
 		for _, name := range []string{"a", "b"} {
-			s, err := start(t.Context(), grapevine.Config{Name: name, WaitReady: true, Host: host}, name)
+			s, err := start(t.Context(), grapevine.Config{Name: name, Host: host}, name)
 			if err != nil {
 				t.Fatal(err)
 			}

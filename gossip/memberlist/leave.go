@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 // stopTimeout limits how long Leave and Shutdown wait for Grapevine's peers.
@@ -103,5 +106,13 @@ func (b *bridge) stopNode() error {
 		b.casts.finish(ctx, false)
 	}
 	_ = node.Stop(ctx) // memberlist's Shutdown does not fail because peers are unreachable
-	return node.Close()
+	return closeNode(node)
+}
+
+// closeNode closes a node. That its last broadcasts may be lost is no error, because memberlist does not report that either.
+func closeNode(node *grapevine.Node) error {
+	if err := node.Close(); !errors.Is(err, gossip.ErrTooFewPeers) {
+		return err
+	}
+	return nil
 }

@@ -116,12 +116,12 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 func TestNewNodeDoesNotCancelDebt(t *testing.T) {
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 5, 100, 100*time.Second, nil)
-		c.App(4).limiter.Close()
 		for i := range 4 {
 			c.App(i).limiter.AllowN("a", 100)
 		}
 		s.RunFor(5 * time.Second)
-		c.App(4).limiter = newLimiter(s, c.App(4).Gossip, "api", 100, 100*time.Second)
+		must(s, c.Stop(4))
+		c.Start(4)
 		c.wantCount("admitted by the new limiter", c.burst("a", 1, 4), 1, 1)
 		s.RunFor(time.Second)
 		c.wantCount("seconds until the next request", int(c.App(0).limiter.Delay("a", 1).Seconds()), 290, 300)

@@ -35,6 +35,7 @@ func registryOf(g *gossip.Gossip) *registry {
 		r := &registry{limiters: make(map[string]*Limiter)}
 		c.BeginShutdown = r.beginShutdown
 		c.Flush = r.flush
+		c.Prepare = r.hasCopied
 		return r
 	})
 }
@@ -88,6 +89,18 @@ func (r *registry) sorted() []*Limiter {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.SortedFunc(maps.Values(r.limiters), func(a, b *Limiter) int { return strings.Compare(a.name, b.name) })
+}
+
+// hasCopied reports whether no limiter keeps the node from being ready.
+func (r *registry) hasCopied() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, l := range r.limiters {
+		if l.awaitingCopy.Err() == nil {
+			return false
+		}
+	}
+	return true
 }
 
 // beginShutdown keeps the copies of all limiters from delaying a shutdown with the given deadline for long.

@@ -242,7 +242,7 @@ func (d driver) DialFailed(host int, dial uint64) {
 	if d.node(host).endDial(dial) {
 		return
 	}
-	d.step(d.node(host), core.Input{Kind: core.InDialFailed, Dial: core.DialID(dial)})
+	d.step(d.node(host), core.Input{Kind: core.InDialFailed, Dial: core.DialID(dial), IsVacant: d.net.Refused()})
 }
 
 func (d driver) Accepted(host int, l simnet.ID) {

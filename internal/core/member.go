@@ -46,7 +46,8 @@ func addressOf(d *gossippb.NodeDescriptor) wire.Addr {
 
 // memberOf returns the overlay's view of the member whose descriptor d is stored in rec.
 func memberOf(rec *Record, d *gossippb.NodeDescriptor, isLost bool) overlay.Member {
-	return overlay.Member{Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, Zone: zoneOf(d), IsLost: isLost}
+	return overlay.Member{Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, Zone: zoneOf(d), IsLost: isLost,
+		StartsAlone: wire.Caps(d.Capabilities).Has(wire.CapStartsAlone)}
 }
 
 // memberChanged updates the overlay's member list if rec, which replaces old, is a descriptor or deletes one.

@@ -20,6 +20,7 @@ type departure struct {
 	suspicions *suspicions
 
 	leaving  *handover // nil unless an OpLeave is in progress
+	ended    *handover // nil until the handover has ended
 	draining *uint64   // the N of the OpDrain in progress, or nil
 
 	// isStopping is set by the first OpLeave or OpDrain. Every ping reports it, so that no peer relies on this node.
@@ -28,8 +29,7 @@ type departure struct {
 	lostAt     int64 // monotonic time at which the node last lost a link to a peer that was not stopping, or 0
 	endedInCut bool  // the link that closed last has timed out just after that time, as when a partition begins
 
-	hasHandedOver bool // the handover has ended
-	isUnconfirmed bool // it has ended without a successor; see Reply.Unconfirmed
+	isUnconfirmed bool // the handover has ended without a successor; see Reply.Unconfirmed
 }
 
 // drainState is the progress of a graceful shutdown on one link. It belongs to departure.
@@ -61,7 +61,7 @@ func (d *departure) drain(n uint64) (done bool) {
 	d.isStopping = true
 	digest := d.store.Digest()
 	hasAll := func(l *link) bool { return l.phase == linked && l.sync.commonDigest == digest && d.stays(l) }
-	if d.hasHandedOver || slices.ContainsFunc(d.links.all, hasAll) || !d.flushPeers() {
+	if d.ended != nil || slices.ContainsFunc(d.links.all, hasAll) || !d.flushPeers() {
 		return true
 	}
 	first := d.links.all[slices.IndexFunc(d.links.all, func(l *link) bool { return l.drain.pending })]
@@ -131,7 +131,7 @@ func (d *departure) linkClosed(l *link, why DownReason) {
 	d.endedInCut = why == Silent && d.lostAt != 0 && d.now.Mono-d.lostAt <= (silentPings+1)*d.cfg.Timers.Ping
 	d.overlay.SetLastPeerStopped(hasStopped)
 	if d.leaving != nil && hasStopped {
-		d.leaving.outcomes[l.Node] = memberStops
+		d.peerStops(l)
 	}
 	l.drain.pending, l.drain.stage = false, notChosen
 }
@@ -187,6 +187,6 @@ func (c *Core) leave(cmd *Command) (done bool) {
 	}
 	c.state.on(onLeave)
 	c.overlay.Stop()
-	c.departure.beginHandover(cmd, c.catchUp.phase.isReady(), isSudden)
+	c.departure.beginHandover(cmd, c.catchUp.phase.isReady() || c.catchUp.excusesAllSeeds(), isSudden)
 	return false
 }

@@ -19,7 +19,7 @@ type Lag struct {
 	Peer uint64
 	// Stalled reports that Since is set and that none of the missing data has arrived for lagChecks.
 	Stalled bool
-	// Dropped reports that Since is set, and that the node is ready without writes that its full peers had dropped when it joined.
+	// Dropped reports that Since is set, and that the node has caught up without writes that its full peers had dropped when it joined.
 	Dropped bool
 	// Expected reports that Since is set, and not only because of Dropped, so that some of the writes are still expected.
 	Expected bool
@@ -125,8 +125,8 @@ func (b *backlog) next() int64 {
 }
 
 // due updates b.report if a check is due. A node that has not caught up reports its missing writes without waiting
-// for lagChecks, to show its progress. So does a node that ends its search of a full cluster, because it is ready
-// from that moment.
+// for lagChecks, to show its progress. So does a node that ends its search of a full cluster, because it has caught
+// up from that moment.
 func (b *backlog) due(u *catchUp) {
 	now := b.now.Mono
 	if now < b.checkAt && now != u.searchEndAt || len(b.gaps)+len(b.dropped) == 0 && b.failed.since == 0 && b.report == (Lag{}) {
@@ -141,7 +141,7 @@ func (b *backlog) due(u *catchUp) {
 	}
 	isExpected := since != 0
 	isOverdue := b.report.Dropped || now == u.searchEndAt || now-b.droppedAt >= lagChecks*b.interval()
-	isDropped := dropped > 0 && u.phase.isReady() && isOverdue
+	isDropped := dropped > 0 && (u.phase.isReady() || u.lacksDropped) && isOverdue
 	if isDropped {
 		writes, peer, since = max(writes, dropped), 0, cmp.Or(since, b.droppedAt)
 	}
@@ -162,7 +162,7 @@ func (b *backlog) due(u *catchUp) {
 // checkDropped updates b.dropped, and returns the number of writes that are missing below those marks.
 //
 // A full peer advertises writes that it has dropped, and never delivers them. checkGaps soon discards such a claim, so a node
-// that is ready without the entries (rule U5) would look healthy. The node therefore keeps the marks until the writes arrive
+// that has caught up without the entries (rule U5) would look healthy. The node therefore keeps the marks until the writes arrive
 // or all of its peers are complete. A node that is full itself keeps none, because it reports Usage.Incomplete.
 func (b *backlog) checkDropped(u *catchUp) (writes uint64) {
 	now := b.now.Mono

@@ -117,6 +117,10 @@ func TestEntryOfDepartedWriterIsAwaited(t *testing.T) {
 		t.Error("the node gives up the entry before it has had time to dial other members")
 	}
 	w.idle(p, 60*second)
+	if !w.nodes[1].core.AwaitsWithheld() {
+		t.Error("the node gives up the entry without a bootstrap")
+	}
+	w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{Op: core.OpBootstrap}})
 	if w.nodes[1].core.AwaitsWithheld() {
 		t.Error("the node still waits for an entry that no member has")
 	}

@@ -36,6 +36,9 @@ const (
 	// and its tombstone is retained, because no node would write either again.
 	banPrefix = "barred:"
 
+	// RateLimitPrefix starts the keys of package ratelimit. It is not reserved.
+	RateLimitPrefix = "ratelimit:"
+
 	// uptime is not written by any node. It is reserved because a store may hold an entry of the protocol under it,
 	// which must not reach the application.
 	uptime = "network-uptime"

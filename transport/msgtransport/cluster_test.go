@@ -38,6 +38,7 @@ func startNode(t *testing.T, tr transport.Transport, seed uint64, configure func
 	var err error
 	n.Node, err = grapevine.Start(t.Context(), grapevine.Config{
 		Cluster: "test", Name: tr.Addr().String(), Seeds: []string{"bus:n0"}, Transport: tr, Logger: n.log.Logger(slog.LevelInfo),
+		Setup: (*grapevine.Node).Bootstrap,
 		Configure: func(c *gossip.Config) {
 			c.Seed = seed
 			c.Observer = &gossip.Observer{LinkDown: func(gossip.Peer) { n.linksDown.Add(1) }}

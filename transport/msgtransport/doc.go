@@ -17,7 +17,7 @@
 // # Seeds
 //
 // A seed is the address of another node, or has the name "*", which means any other node on the broker that has this seed too. No node
-// then needs a lasting name. A node that finds no other does not conclude that its cluster is new, so with WaitReady the first node
+// then needs a lasting name. A node that finds no other does not conclude that its cluster is new, so the first node
 // waits until it is bootstrapped. docs/guide/brokers.md has complete programs.
 //
 // For that seed, all nodes publish to the inbox "_any_", which must not be the name of a node. Normally one of them subscribes to it,

@@ -42,8 +42,9 @@ func start(ctx context.Context, broker msgtransport.Broker, key []byte, name str
 	return grapevine.Start(ctx, grapevine.Config{
 		Cluster:   "demo",
 		Name:      name,
-		Transport: tr,                   // the node closes it
-		Seeds:     []string{"broker:*"}, // any other node on the broker
+		Transport: tr,                          // the node closes it
+		Seeds:     []string{"broker:*"},        // any other node on the broker
+		Setup:     (*grapevine.Node).Bootstrap, // the data can be rebuilt, so the first node need not wait for an operator
 	})
 }
 

@@ -183,6 +183,7 @@ func TestUnusableSeedShowsTheRightForm(t *testing.T) {
 				var log nodetest.Log
 				n, err := grapevine.Start(t.Context(), grapevine.Config{
 					Cluster: "test", Name: "n", Seeds: append(others, seed), Transport: b.listen(t, "n"), Logger: log.Logger(slog.LevelWarn),
+					Setup: (*grapevine.Node).Bootstrap,
 				})
 				if err != nil {
 					wantText(t, "the error of Start", err, want)

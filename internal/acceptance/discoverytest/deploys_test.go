@@ -151,21 +151,20 @@ func TestSilenceIsNoProof(t *testing.T) {
 	})
 }
 
-func TestStartAloneWithoutWaiting(t *testing.T) {
+func TestBootstrappedNodeStartsAlone(t *testing.T) {
 	t.Parallel()
 	run(t, func(w *world) {
-		n := w.start(1, spec{change: func(c *grapevine.Config) {
+		n := w.start(1, spec{bootstraps: true, change: func(c *grapevine.Config) {
 			c.WaitReady = false
 			if w.seed%2 == 1 { // shorter than a search
 				c.Configure = func(c *gossip.Config) { c.Seed, c.Timers.Dial = w.seed, 3*time.Second }
 			}
 		}})[0]
-		w.wantText("the log", n.log, "node started alone")
 		n.log.Reset()
 		time.Sleep(10 * time.Minute)
 		w.wantNoWarning(n.name, n.log)
-		if s := n.Status(); s.Partitioned || !s.CaughtUp || n.CheckReady() == nil {
-			w.t.Errorf("Partitioned = %t, CaughtUp = %t and CheckReady = %v, want false, true and an error", s.Partitioned, s.CaughtUp, n.CheckReady())
+		if s := n.Status(); s.Partitioned || !s.CaughtUp || n.CheckReady() != nil {
+			w.t.Errorf("Partitioned = %t, CaughtUp = %t and CheckReady = %v, want false, true and nil", s.Partitioned, s.CaughtUp, n.CheckReady())
 		}
 	})
 }

@@ -29,8 +29,8 @@ func (c *cluster) wantWaiting(i int, text string) {
 }
 
 // TestLostValueLeavesClusterQuiet loses the only copy of a value that was too large for all other nodes. Nodes with
-// higher limits must stop searching for it, and say which key it was. A node with the low limit cannot search. It must
-// not become ready, until the key that its error names has been deleted.
+// higher limits must stop searching for it, say which key it was, and be ready once they are bootstrapped. A node with the
+// low limit cannot search. It must not become ready, until the key that its error names has been deleted.
 func TestLostValueLeavesClusterQuiet(t *testing.T) {
 	n := 8 // enough that most nodes have to dial others
 	if testing.Short() {
@@ -56,6 +56,9 @@ func TestLostValueLeavesClusterQuiet(t *testing.T) {
 		c.RunFor(20 * hour)
 		c.wantQuiet()
 		for i := range n - 1 {
+			c.wantWaiting(i, bigKey)
+			c.must(c.App(i).Bootstrap())
+			c.RunFor(hour)
 			c.wantReady(i)
 			if got := c.App(i).Status().Withheld; got != 1 || c.logs[i].Count("no member has supplied it") == 0 {
 				c.Errorf("n%d has Withheld %d, want 1 and a warning", i, got)

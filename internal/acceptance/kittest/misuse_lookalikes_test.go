@@ -42,7 +42,9 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 		{"cut before the start", silent, "", inBubble(func(t *testing.T) {
 			network := gossiptest.NewNetwork(nil, nil)
 			network.Partition(side(mem("n2")))
-			checkReaches(t, startNamed(t, network, "").Gossip, startNamed(t, network, "").Gossip, false)
+			first := startNamed(t, network, "")
+			second := gossiptest.StartNode(t, network, grapevine.Config{Setup: (*grapevine.Node).Bootstrap})
+			checkReaches(t, first.Gossip, second.Gossip, false)
 		})},
 		{"address that is another node's Name", silent, "", inBubble(func(t *testing.T) {
 			network := gossiptest.NewNetwork(nil, nil)

@@ -61,7 +61,7 @@ func TestJoinFullCluster(t *testing.T) {
 }
 
 // readyWithout is part of the warning of a node that is ready although it is missing entries.
-const readyWithout = "it is ready without entries that its peers had no capacity for"
+const readyWithout = "it is missing entries that its peers had no capacity for"
 
 // checkReport fails the run if g is missing some of the wanted number of entries, but its status or its log does not say so. It
 // reports whether entries are missing.
@@ -76,7 +76,7 @@ func checkReport(s *gossiptest.Sim, g *gossip.Gossip, log *nodetest.Log, want in
 }
 
 // Only one node holds all entries, and their writers have restarted without them. The search misses that node in about one run
-// of five, and the joining node then becomes ready with what it has (rule U5). The assertions hold for either outcome.
+// of five, and the bootstrapped node then becomes ready with what it has (rule U5). The assertions hold for either outcome.
 func TestJoinFullClusterAfterWritersRestarted(t *testing.T) {
 	nodetest.SkipIfShort(t, "the test needs a dozen runs with 21 nodes")
 	const complete, joiner, writers, keys = 19, 20, 10, 16
@@ -110,6 +110,7 @@ func TestJoinFullClusterAfterWritersRestarted(t *testing.T) {
 
 		c.Start(joiner)
 		g := c.App(joiner)
+		nodetest.Must(s, g.Bootstrap())
 		nodetest.Must(s, g.WaitReady(s.Context()))
 		runs.Add(1)
 		if !checkReport(s, g, log, writers*keys) {
@@ -132,7 +133,7 @@ func TestJoinFullClusterAfterWritersRestarted(t *testing.T) {
 	}
 }
 
-// A node joins two full nodes while the writer, which alone holds all entries, is cut off. Its search therefore fails in every
+// A bootstrapped node joins two full nodes while the writer, which alone holds all entries, is cut off. Its search fails in every
 // run. The node must say so from the moment at which it is ready, until the entries arrive or its peers stop looking for them.
 func TestReadyWithoutEntriesIsReported(t *testing.T) {
 	const writer, joiner, keys = 2, 3, 160
@@ -180,6 +181,7 @@ func TestReadyWithoutEntriesIsReported(t *testing.T) {
 
 				c.Start(joiner)
 				g := c.App(joiner)
+				nodetest.Must(s, g.Bootstrap())
 				nodetest.Must(s, g.WaitReady(s.Context()))
 				for range 120 {
 					if !checkReport(s, g, log, keys) {
@@ -285,6 +287,7 @@ func TestReadyWithoutEntriesDoesNotDelayEvents(t *testing.T) {
 		s.RunFor(20 * time.Second)
 		for _, i := range []int{joiner, sender} {
 			c.Start(i)
+			nodetest.Must(s, c.App(i).Bootstrap())
 			nodetest.Must(s, c.App(i).WaitReady(s.Context()))
 		}
 		s.RunFor(90 * time.Second)

@@ -158,7 +158,7 @@ func TestStrangerIsNotDialedAgainDuringStart(t *testing.T) {
 	besideStranger(t, func(n *neighborhood, _ mismatch) {
 		probed := 0
 		for range 15 {
-			err := n.start(9, 1, grapevine.Config{})
+			err := n.start(9, 1, grapevine.Config{Setup: (*grapevine.Node).Bootstrap})
 			if n.log.Count(ignoredSeed) == 0 {
 				continue
 			}
@@ -175,11 +175,11 @@ func TestStrangerIsNotDialedAgainDuringStart(t *testing.T) {
 
 // The search meets the stranger in every start, whereas the five dials to join, which do fail the start, rarely do.
 func TestFirstNodeStartsBesideStranger(t *testing.T) {
-	bootstrap := func(n *grapevine.Node) error { return n.Bootstrap() }
+	bootstrap := (*grapevine.Node).Bootstrap
 	besideStranger(t, func(n *neighborhood, m mismatch) {
-		for _, cfg := range []grapevine.Config{{}, {DialOnly: true}, {WaitReady: true, Setup: bootstrap}} {
+		for _, cfg := range []grapevine.Config{{Setup: bootstrap}, {DialOnly: true, Setup: bootstrap}, {WaitReady: true, Setup: bootstrap}} {
 			failed := 0
-			for range 8 {
+			for range 20 {
 				switch err := n.start(60, 1, cfg); {
 				case errors.Is(err, m.want):
 					failed++
@@ -189,8 +189,8 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 					n.s.Errorf("the log is\n%swant one %q", &n.log, ignoredSeed)
 				}
 			}
-			if failed > 3 {
-				n.s.Errorf("DialOnly %t, WaitReady %t: %d of 8 starts failed, want at most 3", cfg.DialOnly, cfg.WaitReady, failed)
+			if failed > 8 {
+				n.s.Errorf("DialOnly %t, WaitReady %t: %d of 20 starts failed, want at most 8", cfg.DialOnly, cfg.WaitReady, failed)
 			}
 		}
 	})

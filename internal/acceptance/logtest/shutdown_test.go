@@ -59,6 +59,7 @@ func TestOutcomeOfShutdownIsLogged(t *testing.T) {
 				pass(5 * time.Second)
 				if tc.isCutOff {
 					peer.Cancel()
+					mustAdd(t, p.Gossip, "last", "")
 					pass(time.Second)
 				}
 				p.Log.Reset()

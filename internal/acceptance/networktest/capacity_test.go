@@ -270,7 +270,7 @@ func testOverfullCluster(t *testing.T, d *deployment, limits gossip.Limits, node
 	keys := d.overfill(all, time.Hour)
 	for i := range restarts {
 		_ = d.close(all[i]) // no peer may be able to confirm its writes
-		all[i] = d.start(podName(fmt.Sprint("db-", i)), disks[i])
+		all[i] = d.start(podName(fmt.Sprint("db-", i)), disks[i], unawaited)
 		time.Sleep(10 * time.Second)
 	}
 	time.Sleep(2 * time.Minute)
@@ -302,7 +302,7 @@ func TestFullMemberDoesNotSlowWriters(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
 		all := d.grow(2, podLimits(gossip.Limits{Bytes: 2 << 20}))
 		must(t, all[0].fill("row:", 50, 4000))
-		d.start(podLimits(gossip.Limits{Bytes: 100_000}))
+		d.start(podLimits(gossip.Limits{Bytes: 100_000}), unawaited)
 		time.Sleep(10 * time.Second)
 		began := time.Now()
 		must(t, all[0].fill("row:more:", 400, 4000))

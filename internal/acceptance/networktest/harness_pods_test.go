@@ -50,6 +50,7 @@ type pod struct {
 
 	offlineUntil time.Time // until then, connections from and to the pod are refused
 	isDialOnly   bool
+	isUnawaited  bool // see unawaited
 	tls          *tls.Config
 
 	// If balancer is not nil, the pod can dial only address(balancerID), which leads to the pod that balancer returns.
@@ -159,7 +160,11 @@ func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) erro
 			Listener: p.m, Advertise: advertised, TLS: p.tls,
 			Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) { return d.connect(ctx, p, to.String()) },
 		})
-		if err == nil {
+		switch {
+		case err != nil:
+		case p.isUnawaited:
+			p.Node, err = startUnawaited(ctx, cfg)
+		default:
 			p.Node, err = grapevine.Start(ctx, cfg)
 		}
 		if err != nil {
@@ -167,6 +172,19 @@ func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) erro
 		}
 		return err
 	}
+}
+
+// unawaited makes the start of a pod return once the pod has joined or is alone, even if it is not ready.
+func unawaited(p *pod, _ *grapevine.Config) { p.isUnawaited = true }
+
+// startUnawaited leaves grapevine.Start running until the node is ready or closed. cfg.Setup must be nil.
+func startUnawaited(ctx context.Context, cfg grapevine.Config) (*grapevine.Node, error) {
+	created := make(chan *grapevine.Node)
+	cfg.Setup = func(n *grapevine.Node) error { created <- n; return nil }
+	go grapevine.Start(context.Background(), cfg)
+	n := <-created
+	_, err := n.WaitJoined(ctx)
+	return n, err
 }
 
 func (d *deployment) connect(ctx context.Context, from *pod, addr string) (net.Conn, error) {

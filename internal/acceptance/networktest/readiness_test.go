@@ -57,7 +57,7 @@ func TestRollingUpdateToALimitBelowTheData(t *testing.T) {
 					t.Errorf("Start returns %v, want %v", err, tt.want)
 				}
 
-				small := d.start(podLimits(tt.limits))
+				small := d.start(podLimits(tt.limits), unawaited)
 				time.Sleep(30 * time.Second)
 				wantNotReady(t, small.CheckReady(), tt.setting)
 				if got := small.Status().CaughtUp; got != tt.wantCaughtUp {
@@ -84,7 +84,7 @@ func TestSurvivorThatDroppedEntriesNeedsBootstrap(t *testing.T) {
 				deploy(t, func(t *testing.T, d *deployment) {
 					old := d.grow(2)
 					must(t, old[0].fill("row:", 200, 10_000))
-					small := d.start(podLimits(limits))
+					small := d.start(podLimits(limits), waitReady, unawaited)
 					time.Sleep(10 * time.Second)
 					if isEarly {
 						must(t, small.Bootstrap())
@@ -158,7 +158,9 @@ func TestJoinWhenAnOversizedValueIsGone(t *testing.T) {
 		must(t, large.fill("row:", 1, 2000))
 		time.Sleep(time.Second)
 		d.kill(large)
-		_, err := d.try(30*time.Second, waitReady)
+		_, err := d.try(time.Minute)
+		wantNotReady(t, err, "row:0")
+		_, err = d.try(30*time.Second, available)
 		must(t, err)
 	})
 }
@@ -200,7 +202,9 @@ func TestJoinWhenRefusedEntriesAreGone(t *testing.T) {
 		}
 		time.Sleep(5 * time.Second) // until the full pods have stopped forwarding the rows that they were handed
 		rows := d.rowsAnywhere()
-		fresh, err := d.try(30*time.Second, waitReady)
+		_, err := d.try(time.Minute)
+		wantNotReady(t, err, "its peers have dropped")
+		fresh, err := d.try(30*time.Second, available)
 		must(t, err)
 		if fresh.count("row:") != rows {
 			t.Errorf("the pod is ready with %d of %d rows", fresh.count("row:"), rows)
@@ -236,8 +240,9 @@ func TestDeployWhileSidecarsStartLate(t *testing.T) {
 func TestJobWithALateSidecar(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
 		got := d.subscribe(d.grow(3)[0], "flush")
-		alone := d.start(lateSidecar(time.Minute))
-		if log := alone.log.String(); !strings.Contains(log, `level=WARN msg="node started alone`) {
+		alone := d.start(lateSidecar(time.Minute), unawaited)
+		time.Sleep(10 * time.Second)
+		if log := alone.log.String(); !strings.Contains(log, `level=WARN msg="node is not ready yet`) {
 			t.Errorf("a pod whose seeds did not answer logs:\n%s", log)
 		}
 		must(t, alone.Publish(t.Context(), "flush", []byte("lost"), nil))
@@ -245,7 +250,7 @@ func TestJobWithALateSidecar(t *testing.T) {
 			t.Errorf("Shutdown of a pod that never joined returns %v, want ErrTooFewPeers", err)
 		}
 
-		job := d.start(lateSidecar(3*time.Second), waitReady)
+		job := d.start(lateSidecar(20 * time.Second))
 		must(t, job.Publish(t.Context(), "flush", []byte("all"), nil))
 		must(t, d.shutDown(job))
 		time.Sleep(time.Second)
@@ -266,7 +271,7 @@ func TestIsolatedPodsAreNotReady(t *testing.T) {
 		must(t, old[0].fill("row:", 800, 10_000))
 		time.Sleep(30 * time.Second)
 		d.isolate(old...)
-		fresh := d.grow(8)
+		fresh := d.grow(8, unawaited)
 		time.Sleep(2 * time.Minute)
 		for _, p := range fresh {
 			wantNotReady(t, p.CheckReady(), old[0].m.addr)
@@ -319,7 +324,7 @@ func TestPartitionWhileCatchingUp(t *testing.T) {
 func TestFirstNodeNeedsBootstrap(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
 		d.with = []podOption{podSeeds(seeds(1, 2, 3, 200)...)}
-		first := d.start()
+		first := d.start(unawaited)
 		time.Sleep(5 * time.Minute)
 		wantNotReady(t, first.CheckReady(), "bootstrap")
 		must(t, first.Bootstrap())
@@ -365,7 +370,7 @@ func TestNewClusterBecomesReady(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			deploy(t, func(t *testing.T, d *deployment) {
 				for range tt.pods {
-					p := d.start(podSeeds(tt.seeds...))
+					p := d.start(podSeeds(tt.seeds...), unawaited)
 					// Constant writes keep the digests from agreeing, and suppress heartbeats.
 					defer every(50*time.Millisecond, func() { _ = p.AddInfo(p.name, []byte(time.Now().String()), 0) })()
 				}
@@ -398,7 +403,7 @@ func TestNewClusterWithHostNames(t *testing.T) {
 					addrs = append(addrs, address(id).WithServerName(fmt.Sprintf(format, id)))
 				}
 				hostName := func(p *pod, _ *grapevine.Config) { p.host = p.name + ".db" }
-				d.with = []podOption{hostName, podSeeds(resolver.Static(addrs...))}
+				d.with = []podOption{hostName, unawaited, podSeeds(resolver.Static(addrs...))}
 				for _, p := range d.grow(2) {
 					wantNotReady(t, p.CheckReady(), "bootstrap")
 				}
@@ -452,7 +457,7 @@ func TestStaleDisksAreNotReady(t *testing.T) {
 			must(t, p.fill(fmt.Sprint("row:", i, ":"), 10, 10))
 			must(t, d.shutDown(p))
 		}
-		d.with = []podOption{podSeeds(seeds(5, 6, 7, 8)...)}
+		d.with = []podOption{podSeeds(seeds(5, 6, 7, 8)...), waitReady, unawaited}
 		for i := range pods {
 			pods[i] = d.start(podName(fmt.Sprint("db-", i)), disks[i])
 			if i < 3 {
@@ -560,7 +565,7 @@ func TestLatePodsInheritFailures(t *testing.T) {
 		d.kill(old[2])
 		time.Sleep(time.Minute)
 		d.change(func() { d.cut = func(from, to *machine) bool { return (from.id > len(old)) != (to.id > len(old)) } })
-		late := []*pod{d.start(), d.start()}
+		late := []*pod{d.start(unawaited), d.start(unawaited)}
 		time.Sleep(20 * time.Second)
 		d.isolate()
 		for _, p := range late {
@@ -577,7 +582,7 @@ func TestLatePodsInheritFailures(t *testing.T) {
 // arrives, or members would have no time to refute the suspicions from a partition.
 func TestUnreadyPodsDateNewsFromReceipt(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
-		all := d.grow(2, podSeeds(seeds(1, 2, 99)...))
+		all := d.grow(2, podSeeds(seeds(1, 2, 99)...), unawaited)
 		time.Sleep(20 * time.Second)
 		d.isolate(all[0])
 		must(t, all[0].AddInfo("k", []byte("v"), 0))

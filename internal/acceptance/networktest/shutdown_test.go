@@ -196,6 +196,8 @@ func TestStoppingPeerIsNoSuccessor(t *testing.T) {
 			deploy(t, func(t *testing.T, d *deployment) {
 				all := d.grow(3)
 				d.isolate(all[0])
+				must(t, all[1].fill("row:", 1, 10))
+				time.Sleep(100 * time.Millisecond)
 				eachPod(all[1:], func(_ int, p *pod) {
 					if err := allEndings[how](d, p); !errors.Is(err, gossip.ErrTooFewPeers) {
 						t.Errorf("%s of %s returns %v, want ErrTooFewPeers", how, p.name, err)

@@ -35,7 +35,8 @@ func TestRestartFromDisk(t *testing.T) {
 }
 
 func TestBackupOmitsAnnouncements(t *testing.T) {
-	play(t, 2, nil, func(f fleet) {
+	bootstrap := func(_ int, cfg *grapevine.Config) { cfg.Setup = (*grapevine.Node).Bootstrap } // the pod restarts alone
+	play(t, 2, []option{bootstrap}, func(f fleet) {
 		f.connect(0, "app:online:", 1)
 		f.must(f.App(0).Put(f.s.Context(), "app:code", nil, &gossip.WriteOptions{TTL: time.Hour}))
 		f.s.RunFor(time.Second)

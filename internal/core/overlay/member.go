@@ -9,6 +9,7 @@ type Member struct {
 	Addr        wire.Addr
 	Incarnation uint64
 	Zone        string // the zone by which the member routes, or ""
+	StartsAlone bool   // see wire.CapStartsAlone
 	IsSuspected bool   // the member has been suspected at some time during this incarnation
 	IsLost      bool   // the member is suspected now, and has not refuted the suspicion
 }

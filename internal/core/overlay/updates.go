@@ -90,6 +90,7 @@ func (o *Overlay) Remove(node uint64) {
 	}
 	o.changedAt = o.now
 	o.recheckSeeds(m)
+	o.rememberFormer(m.Member)
 	o.members.remove(m)
 	o.ringVersion++
 	o.maintainIn(0)

@@ -4,6 +4,7 @@ package hook
 
 import (
 	"cmp"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,9 @@ const BucketsMethod = "ratelimit.buckets"
 
 // NoticeSuffix turns the key of a rate limiter's reports into the key of the notice that it writes when its node stops.
 const NoticeSuffix = ":stopping"
+
+// ErrLoss is wrapped by the error of grapevine.Node.Close if nothing has failed, except that writes may be lost.
+var ErrLoss = errors.New("writes may be lost")
 
 // A Hook holds a Node. A type that embeds a Hook can be passed to [Of], but gains no exported method.
 type Hook struct{ node Node }
@@ -65,6 +69,22 @@ type Node struct {
 	// ExpectRun tells the node that another goroutine is about to call Run, so that a wait that ends before then does
 	// not report that the node has not been started.
 	ExpectRun func()
+
+	// ExcuseSeeds gives the node the rules of grapevine.Start without WaitReady; see core.Config.ExcusesSeeds. Bootstrap then
+	// also lets the node become ready although its own limits keep entries from it. It must be called before the node has a descriptor.
+	ExcuseSeeds func()
+
+	// ExplainWait makes the node log why it is not ready, with the given advice if a bootstrap would help, until stop is called.
+	ExplainWait func(advice string) (stop func())
+
+	// Unconfirmed returns the error that Shutdown returns for lost writes, or nil. It is valid once Run has returned.
+	Unconfirmed func() error
+
+	// HasEntries is closed once nothing but Callbacks.Prepare keeps the node from being ready, and Ready once it is ready.
+	HasEntries, Ready <-chan struct{}
+
+	// Recheck makes the node call Callbacks.Prepare again. It does not block.
+	Recheck func()
 
 	problems problems
 
@@ -179,6 +199,9 @@ type Callbacks struct {
 	// WindDown is called before the node leaves or stops, on any goroutine, so that the last call to Maintain has little to
 	// do. For as long as it returns true, the node calls Maintain and then WindDown again, with the same monotonic time.
 	WindDown func(began time.Duration) bool
+
+	// Prepare is called on the event loop once Node.HasEntries is closed. The node is not ready until it returns true.
+	Prepare func() (isDone bool)
 
 	// Subscriptions returns the number of active subscriptions to each topic. Only the status page calls it.
 	Subscriptions func() map[string]int

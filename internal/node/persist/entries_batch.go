@@ -25,6 +25,7 @@ type batch struct {
 	isRetry   bool // likewise, because only a write that reaches the Store shows that the Store has recovered
 	mayRepair bool // whether it stores all entries again if the Store has lost writes
 	scrubs    bool // whether it also reads chunks back
+	isReady   bool // whether the node was ready when it made the changes
 	isUntried bool // whether the Store has yet to accept the node's incarnation
 
 	cluster   string // the node's cluster ID
@@ -71,6 +72,9 @@ func (b *batch) run(ctx context.Context) error {
 		s.lockout = &lockout{cause: err}
 		err = s.lockout.err()
 	}
+	if err == nil {
+		err = b.markReady(ctx)
+	}
 	// A repair is read back only by the next write. With stale reads, an idle node would otherwise repeat it forever.
 	s.outcome.hasUnread = s.db().HasUnread() && s.outcome.loss == nil
 	return err
@@ -107,6 +111,9 @@ func (b *batch) writes() bool { return b.isRewrite || len(b.recs) > 0 || b.isDue
 func (b *batch) store(ctx context.Context) error {
 	if !b.writes() {
 		return nil
+	}
+	if err := b.markUnready(ctx); err != nil {
+		return err
 	}
 	if b.isRewrite {
 		return b.rewrite(ctx)

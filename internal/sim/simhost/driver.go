@@ -43,6 +43,8 @@ func (d *driver) DialFailed(host int, dial uint64) {
 	k := r.endpoint.dials[dial]
 	delete(r.endpoint.dials, dial)
 	switch {
+	case k.target == nil && d.net.Refused():
+		k.finish(errVacant)
 	case k.target == nil:
 		k.finish(errFailed)
 	case d.net.Refused():

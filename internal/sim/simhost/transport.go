@@ -35,6 +35,7 @@ func (w *World) hostAt(a transport.Addr) (int, bool) {
 var (
 	errDead   = fmt.Errorf("%w: the process has crashed", transport.ErrClosed)
 	errFailed = errors.New("connection refused or timed out")
+	errVacant = fmt.Errorf("%w%.0w", errFailed, syscall.ECONNREFUSED) // %.0w wraps without printing
 	errFarEnd = fmt.Errorf("%w: the peer closed the link", transport.ErrClosed)
 	errBroken = fmt.Errorf("%w: the link was reset", transport.ErrClosed)
 )

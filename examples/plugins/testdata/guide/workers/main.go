@@ -39,8 +39,7 @@ func main() {
 		Name:      name,
 		Transport: links,
 		Seeds:     []string{"redis:*"},
-		WaitReady: true,
-		Setup:     func(node *grapevine.Node) error { return node.Bootstrap() }, // do not wait for silent nodes
+		Setup:     (*grapevine.Node).Bootstrap, // do not wait for silent nodes
 	})
 	check(err)
 

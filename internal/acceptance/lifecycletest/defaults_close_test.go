@@ -1,0 +1,287 @@
+package lifecycletest_test
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// The first node has no seeds, so it is ready and empty after a restart. The last holder of the entry must find it.
+func TestLastMemberHandsOverToARestartedFirstNode(t *testing.T) {
+	for _, down := range []time.Duration{0, 2 * time.Second, 20 * time.Second} {
+		for _, isChain := range []bool{false, true} {
+			for _, isCutOff := range []bool{false, true} {
+				t.Run(fmt.Sprint("down ", down, " chain ", isChain, " cut off ", isCutOff), func(t *testing.T) {
+					onSite(t, func(s *site) {
+						first := s.plain("first")
+						last := s.plain("second", "first")
+						if second := last; isChain {
+							last = s.plain("third", "second")
+							time.Sleep(time.Minute)
+							s.must(second.Close())
+						}
+						s.put(first, "flag:pay")
+						time.Sleep(time.Minute)
+						s.must(first.Close())
+						time.Sleep(down)
+						if isCutOff {
+							s.isolate("first")
+						}
+						first = s.plain("first")
+						if err := last.Close(); !isCutOff {
+							s.must(err)
+							s.wantKey(first, "flag:pay")
+						} else if !errors.Is(err, gossip.ErrTooFewPeers) {
+							s.Errorf("Close returned %v, want ErrTooFewPeers", err)
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+// Away from loopback, only the descriptor tells that the silent address of a member which has just left may have a ready node.
+func TestSilentFirstNodeOnAnotherMachine(t *testing.T) {
+	for _, hasSeeds := range []bool{false, true} {
+		gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+			s.SkipCheck()
+			c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *grapevine.Node {
+				n, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "shop", Host: h, Configure: func(c *gossip.Config) {
+					if h.Index() == 0 && !hasSeeds {
+						c.Resolvers = nil
+					}
+				}})
+				nodetest.Must(s, err)
+				return n
+			})
+			nodetest.Must(s, c.App(0).Put(s.Context(), "flag:pay", nil, nil))
+			nodetest.Must(s, c.Stop(0))
+			c.Partition(0)
+			if err := c.Stop(1); errors.Is(err, gossip.ErrTooFewPeers) == hasSeeds {
+				s.Errorf("the first node has seeds: %t, and Close of the last node returned %v", hasSeeds, err)
+			}
+		})
+	}
+}
+
+// The successor has never heard of the first node, so only the leaving node can bring the two together.
+func TestLeavingNodeVisitsARestartedSeed(t *testing.T) {
+	onSite(t, func(s *site) {
+		first := s.plain("first")
+		second := s.plain("second", "first")
+		s.put(first, "flag:pay")
+		s.must(first.Close())
+		time.Sleep(time.Minute)
+		s.plain("third", "second")
+		first = s.plain("first")
+		s.must(second.Close())
+		s.wantKey(first, "flag:pay")
+	})
+}
+
+func TestCloseReportsWritesThatMayBeLost(t *testing.T) {
+	for _, cut := range []time.Duration{0, time.Minute} {
+		for _, method := range []string{"Close", "Run", "Shutdown"} {
+			t.Run(fmt.Sprint(method, " after ", cut), func(t *testing.T) {
+				onSite(t, func(s *site) {
+					s.plain("a")
+					b := s.plain("b", "a")
+					s.isolate("b")
+					time.Sleep(cut)
+					s.put(b, "order:7")
+					ctx, cancel := context.WithTimeout(s.Context(), 20*time.Second)
+					defer cancel()
+					stop := map[string]func(context.Context) error{
+						"Close": func(context.Context) error { return b.Close() }, "Run": b.Run, "Shutdown": b.Shutdown}
+					if err := stop[method](ctx); !errors.Is(err, gossip.ErrTooFewPeers) {
+						s.Errorf("got %v, want ErrTooFewPeers", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// The last peer of the last node has stopped properly, but both have long taken the first node for failed.
+func TestLastNodeOfAPartitionReportsItsWrites(t *testing.T) {
+	onSite(t, func(s *site) {
+		s.plain("a")
+		b := s.plain("b", "a")
+		c := s.plain("c", "b")
+		s.isolate("a")
+		time.Sleep(time.Minute)
+		s.put(b, "order:7")
+		s.must(b.Close())
+		if err := c.Close(); !errors.Is(err, gossip.ErrTooFewPeers) {
+			s.Errorf("Close returned %v, want ErrTooFewPeers", err)
+		}
+	})
+}
+
+func TestCloseIsQuietIfNothingIsLost(t *testing.T) {
+	cutOff := func(after time.Duration, cfg grapevine.Config, use func(*site, *grapevine.Node)) func(*site) []*grapevine.Node {
+		return func(s *site) []*grapevine.Node {
+			s.put(s.plain("a"), "of:a")
+			b := s.start("b", cfg, "a")
+			s.isolate("b")
+			use(s, b)
+			time.Sleep(after)
+			return []*grapevine.Node{b}
+		}
+	}
+	alone := func(seeds ...string) func(*site) []*grapevine.Node {
+		return func(s *site) []*grapevine.Node {
+			a := s.plain("a", seeds...)
+			s.put(a, "flag:pay")
+			return []*grapevine.Node{a}
+		}
+	}
+	idle := func(*site, *grapevine.Node) {}
+	for name, setUp := range map[string]func(*site) []*grapevine.Node{
+		"alone":                   alone(),
+		"alone with seeds":        alone("a", "b", "c"),
+		"wrote nothing":           cutOff(0, grapevine.Config{}, idle),
+		"wrote nothing, long ago": cutOff(2*time.Minute, grapevine.Config{}, idle),
+		"wrote an ephemeral entry": cutOff(0, grapevine.Config{}, func(s *site, n *grapevine.Node) {
+			s.must(n.Put(s.Context(), "load:b", nil, &gossip.WriteOptions{Ephemeral: true}))
+		}),
+		"stored its writes": cutOff(0, grapevine.Config{Store: new(storage.Memory), Persist: []string{"flag:"}},
+			func(s *site, n *grapevine.Node) { s.put(n, "flag:pay") }),
+	} {
+		t.Run(name, func(t *testing.T) {
+			onSite(t, func(s *site) { s.must(setUp(s)[0].Close()) })
+		})
+	}
+}
+
+func TestWholeClusterClosesQuietly(t *testing.T) {
+	for _, size := range []int{2, 3, 12} {
+		for _, order := range []string{"forward", "backward", "slowly", "concurrently", "staggered"} {
+			t.Run(fmt.Sprint(size, " ", order), func(t *testing.T) {
+				onSite(t, func(s *site) {
+					var nodes []*grapevine.Node
+					var seeds []string
+					for i := range size {
+						n := s.plain(fmt.Sprint("n", i), seeds...)
+						s.put(n, fmt.Sprint("key:", i))
+						nodes, seeds = append(nodes, n), append(seeds, fmt.Sprint("n", i))
+					}
+					if order == "backward" {
+						slices.Reverse(nodes)
+					}
+					var closing sync.WaitGroup
+					for _, n := range nodes {
+						closing.Go(func() {
+							began := time.Now()
+							if err := n.Close(); err != nil || time.Since(began) > time.Second {
+								s.Errorf("Close of %s returned %v after %v of virtual time", n.Addr(), err, time.Since(began))
+							}
+						})
+						switch order {
+						case "concurrently":
+						case "staggered":
+							time.Sleep(3 * time.Millisecond)
+						case "slowly":
+							time.Sleep(time.Minute)
+						default:
+							closing.Wait()
+						}
+					}
+					closing.Wait()
+				})
+			})
+		}
+	}
+}
+
+var replacementRuns = flag.Int("replacement-runs", 30, "the number of runs of TestDefaultsSurviveReplacements")
+
+// Each run restarts every node of a cluster twice, in a random order and at a random pace, with partitions that heal after a while.
+// Unless a call has returned an error, all nodes must end up ready, and with every write.
+func TestDefaultsSurviveReplacements(t *testing.T) {
+	checked := 0
+	for seed := range uint64(*replacementRuns) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			onSite(t, func(s *site) {
+				if replaceAll(s, rand.New(rand.NewPCG(seed, 0))) {
+					checked++
+				}
+			})
+		})
+	}
+	if checked < *replacementRuns/3 {
+		t.Errorf("only %d of %d runs ended without an error from Close", checked, *replacementRuns)
+	}
+}
+
+// replaceAll performs a run of TestDefaultsSurviveReplacements, and reports whether all calls have returned nil.
+func replaceAll(s *site, rng *rand.Rand) bool {
+	names := []string{"a", "b", "c", "d"}[:2+rng.IntN(3)]
+	seeds, nodes := make([][]string, len(names)), make([]*grapevine.Node, len(names))
+	for i, name := range names {
+		if rng.IntN(4) == 0 {
+			seeds[i] = names
+		} else if i > 0 {
+			seeds[i] = []string{names[rng.IntN(i)]}
+		}
+		nodes[i] = s.plain(name, seeds[i]...)
+	}
+	s.Log("seeds: ", seeds)
+	var keys []string
+	wroteAlone := make([]bool, len(names))
+	pause := func() time.Duration {
+		return []time.Duration{0, 0, 0, 50 * time.Millisecond, 2 * time.Second, 20 * time.Second}[rng.IntN(6)]
+	}
+	step := func() {
+		time.Sleep(pause())
+		if rng.IntN(8) == 0 {
+			name, length := names[rng.IntN(len(names))], pause()
+			s.Log("isolate ", name, " for ", length)
+			s.isolate(name)
+			time.AfterFunc(length, s.network.Heal)
+		}
+	}
+	for _, i := range append(rng.Perm(len(names)), rng.Perm(len(names))...) {
+		writer := rng.IntN(len(names))
+		keys = append(keys, fmt.Sprint("key:", len(keys)))
+		s.put(nodes[writer], keys[len(keys)-1])
+		wroteAlone[writer] = wroteAlone[writer] || len(nodes[writer].Members()) == 1
+		step()
+		s.Log(names[writer], " has written ", keys[len(keys)-1], "; restart ", names[i])
+		// A node that has met no other cannot know that they exist, so it must not be the only one with a write.
+		for began := time.Now(); wroteAlone[i] && len(nodes[i].Members()) == 1; time.Sleep(time.Second) {
+			if time.Since(began) > 5*time.Minute {
+				s.Fatalf("node %s stays alone", names[i])
+			}
+		}
+		wroteAlone[i] = false
+		if err := nodes[i].Close(); errors.Is(err, gossip.ErrTooFewPeers) {
+			return false
+		} else {
+			s.must(err)
+		}
+		step()
+		nodes[i] = s.plain(names[i], seeds[i]...)
+	}
+	time.Sleep(3 * time.Minute) // longer than the longest pause between two probes of a seed
+	for _, n := range nodes {
+		s.must(n.CheckReady())
+		for _, key := range keys {
+			s.wantKey(n, key)
+		}
+	}
+	return true
+}
