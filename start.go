@@ -127,7 +127,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	}, nil); err != nil {
 		return err
 	}
-	n.Gossip = g
+	n.Gossip, n.isManual = g, isManual
 	if !c.WaitReady {
 		hook.Of(g).ExcuseSeeds()
 	}
