@@ -6,7 +6,6 @@ import "github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 var (
 	bubble      = nodetest.Bubble
 	config      = nodetest.Config
-	hello       = nodetest.Hello
 	mustAdd     = nodetest.MustAdd
 	mustStop    = nodetest.MustStop
 	pass        = nodetest.Pass
