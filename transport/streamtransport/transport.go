@@ -67,7 +67,7 @@ var (
 //
 // Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
 // transport.Keyring or transport.LoadTLS. Otherwise the error wraps gossip.ErrConfig, unless Options.AllowPlaintext is
-// set. Listen does not check the address of Options.Listener.
+// set. The same applies to an Options.Listener that is a [*net.TCPListener]. Any other type must protect itself.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {

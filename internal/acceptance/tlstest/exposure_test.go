@@ -141,13 +141,39 @@ func TestGRPCCredentialsMustBeSecure(t *testing.T) {
 	}
 }
 
-// TestRefusalFreesThePort checks that nothing listens after a refusal, and that the application's own listener is not refused.
+func TestListenerOfTheApplication(t *testing.T) {
+	near := transport.MakeAddr("tcp", "127.0.0.1")
+	for name, listen := range map[string]func(net.Listener, bool) (transport.Transport, error){
+		"streamtransport": func(l net.Listener, allow bool) (transport.Transport, error) {
+			return streamtransport.Listen("", &streamtransport.Options{Listener: l, AllowPlaintext: allow, Advertise: near})
+		},
+		"grpctransport": func(l net.Listener, allow bool) (transport.Transport, error) {
+			return grpctransport.Listen("", &grpctransport.Options{Listener: l, AllowPlaintext: allow, Advertise: near})
+		},
+	} {
+		open := func(address string) net.Listener {
+			l, err := net.Listen("tcp", address)
+			nodetest.Must(t, err)
+			t.Cleanup(func() { l.Close() })
+			return l
+		}
+		tr, err := listen(open(":0"), false)
+		wantRefusal(t, name+" on all interfaces", tr, err, "openssl rand -base64 32")
+		tr, err = listen(open(":0"), true)
+		wantRefusal(t, name+" with AllowPlaintext", tr, err)
+		tr, err = listen(open("127.0.0.1:0"), false)
+		wantRefusal(t, name+" on loopback", tr, err)
+		tr, err = listen(tls.NewListener(open(":0"), keyring(t, key("a")).TLS()), false)
+		wantRefusal(t, name+" behind the application's TLS", tr, err)
+	}
+}
+
+// TestRefusalFreesThePort checks that nothing listens after a refusal.
 func TestRefusalFreesThePort(t *testing.T) {
 	l, err := net.Listen("tcp", ":0")
 	nodetest.Must(t, err)
 	address := l.Addr().String()
-	tr, err := streamtransport.Listen("", &streamtransport.Options{Listener: l, Advertise: transport.MakeAddr("tcp", "127.0.0.1")})
-	wantRefusal(t, "own listener", tr, err)
+	nodetest.Must(t, l.Close())
 	for _, e := range entrances(t) { // a leaked listener would make the next entrance fail with EADDRINUSE
 		opened, err := e.listen(address, nil, false)
 		wantRefusal(t, e.name, opened, err, e.line)

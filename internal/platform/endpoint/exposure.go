@@ -45,8 +45,9 @@ func verifiesClients(c *tls.Config) bool {
 		c.GetConfigForClient != nil && !isLoaded
 }
 
-// isExposed reports whether other machines may be able to connect to a listener with the given address.
-func isExposed(listening net.Addr) bool {
-	bound, isTCP := listening.(*net.TCPAddr)
-	return isTCP && !bound.IP.IsLoopback()
+// isExposed reports whether l is a bare socket to which other machines may be able to connect. A listener of any other type
+// may be simulated, or may authenticate its clients itself, as one from tls.NewListener can.
+func isExposed(l net.Listener) bool {
+	socket, isTCP := l.(*net.TCPListener)
+	return isTCP && !socket.Addr().(*net.TCPAddr).IP.IsLoopback()
 }

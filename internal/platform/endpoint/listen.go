@@ -23,7 +23,7 @@ import (
 // An advertised host without a port gets the listener's port, unless hasDialer is true: a custom Dialer may have
 // its own way to find the port.
 //
-// If ifExposed is not nil, Listen returns that error instead of opening a listener that other machines can reach; see
+// If ifExposed is not nil, Listen returns that error instead of a listener that other machines can reach; see
 // [CheckClients]. It judges the address that the system has bound, because a host name may stand for any address.
 func Listen(address string, l net.Listener, advertise transport.Addr, hasDialer bool, ifExposed error) (net.Listener, Choice, error) {
 	isOwn := l == nil
@@ -32,14 +32,12 @@ func Listen(address string, l net.Listener, advertise transport.Addr, hasDialer 
 		if l, err = transport.Listen(address); err != nil {
 			return nil, Choice{}, err
 		}
-		if ifExposed != nil && isExposed(l.Addr()) {
-			l.Close()
-			return nil, Choice{}, ifExposed
-		}
 	}
 	c := Choice{Addr: advertise}
 	var err error
 	switch {
+	case ifExposed != nil && isExposed(l):
+		err = ifExposed
 	case advertise.IsZero():
 		c, err = Advertised(l.Addr())
 	case !hasDialer:

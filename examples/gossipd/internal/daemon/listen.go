@@ -32,7 +32,7 @@ func (d *Daemon) transport(listen listenFunc, security *tls.Config) (*streamtran
 	if err != nil {
 		return nil, listenError("--listen", err)
 	}
-	if d.Encryption() == "none" && !d.AllowPlaintext && isExposed(l.Addr()) { // streamtransport does not check a Listener
+	if d.Encryption() == "none" && !d.AllowPlaintext && isExposed(l.Addr()) { // the error must name flags, also in Check
 		l.Close()
 		return nil, config.Error{Err: fmt.Errorf("anyone who can connect to --listen %s could read and write all keys: "+
 			`run "openssl rand -base64 32 > shared.key", copy that file to all nodes, and add --shared-keys shared.key; `+
