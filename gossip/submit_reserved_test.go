@@ -206,7 +206,7 @@ func TestKeepInfosWithAsterisk(t *testing.T) {
 			mustStop(t, stop)
 			wantInfo(t, start(t, nodetest.PersistentConfig(net, 1, &store)), "flag:eu:pay", "on")
 
-			for _, expression := range []string{"^flag:", "flag:.*"} {
+			for _, expression := range []string{"^flag:", "flag:.*", ".*", ".*:pay", "flag:.+"} {
 				cfg.KeepInfos = []string{expression}
 				if _, err := gossip.New(cfg); !errors.Is(err, gossip.ErrConfig) {
 					t.Errorf("New with KeepInfos %q: %v, want ErrConfig", expression, err)
