@@ -36,6 +36,7 @@ func TestSeedsThatCanNeverResolve(t *testing.T) {
 		"a.test:1;b.test:1":        "separate seed",
 		"tcp=a.test,b.test":        "separate seed",
 		"tcp:a.test:1,b.test:1":    "separate seed",
+		"tcp:a.test:1;b.test:1":    "separate seed",
 		"srv=a.test,b.test":        "separate seed",
 		"http-lb=a.test,b.test/x":  "separate seed",
 		"${SEEDS}":                 "variable",

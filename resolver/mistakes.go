@@ -82,7 +82,8 @@ func checkHost(host string) error {
 func (o *Options) checkOwn(address string) error {
 	network := o.Own.Network()
 	hasNames := !strings.ContainsAny(o.Own.String(), ":/,")
-	isURL, isList := strings.HasPrefix(address, "//"), strings.Contains(address, ",")
+	isURL := strings.HasPrefix(address, "//")
+	isList := strings.ContainsAny(address, ",;") || strings.Contains(strings.Join(strings.Fields(address), " "), " "+network+":")
 	switch {
 	case network == "tcp" && isURL:
 		return errURL

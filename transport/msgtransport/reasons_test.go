@@ -168,6 +168,24 @@ func TestSeedsFileNamesInboxes(t *testing.T) {
 	})
 }
 
+func TestListOfSeedsFailsTheStart(t *testing.T) {
+	for _, seed := range []string{"a,b", "${SEEDS}", "bus:${SEED}", "bus:a,b", "bus:a;b", "bus:a bus:b", "bus:a\nbus:b"} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			n, err := grapevine.Start(ctx, grapevine.Config{
+				Cluster: "test", Seeds: []string{seed}, Transport: newBus(1, faults{}).listen(t, "n"), Logger: slog.New(slog.DiscardHandler),
+			})
+			if err == nil {
+				defer n.Close()
+			}
+			if !errors.Is(err, gossip.ErrConfig) {
+				t.Errorf("Start with the seed %q = %v, want ErrConfig", seed, err)
+			}
+		})
+	}
+}
+
 // Some of these seeds fail the start. Only the transport can judge the others, and it logs them.
 func TestUnusableSeedShowsTheRightForm(t *testing.T) {
 	dnstest.Start(t) // knows no name
