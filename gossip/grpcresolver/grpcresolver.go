@@ -43,9 +43,7 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/resolver"
-	"google.golang.org/grpc/status"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
@@ -66,8 +64,8 @@ const Scheme = "gossip"
 // Unavailable and the reason.
 //
 // If there is no backend, calls fail with an error that says so and, if the node has no link, gives the reason, such
-// as a cluster ID mismatch. Once a channel has had backends, the round_robin policy of recent gRPC versions replaces
-// that error with its own.
+// as a cluster ID mismatch. Once a channel has had backends, gRPC's round_robin policy replaces that error
+// with its own.
 func New[T any](g *gossip.Gossip, key gossip.Key[T], addr func(T) string) resolver.Builder {
 	return NewWithLimit(g, key, addr, unlimited)
 }
@@ -97,17 +95,10 @@ func (*builder[T]) Scheme() string { return Scheme }
 func (b *builder[T]) Build(_ resolver.Target, cc resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
 	w, err := b.watch(cc)
 	if err != nil {
-		return nil, unavailable{err}
+		return nil, err // gRPC gives it the status Unavailable
 	}
 	return w, nil
 }
-
-// An unavailable is an error with the gRPC status Unavailable. Recent versions of gRPC give that status to an error from
-// Build, but earlier ones, such as 1.66, pass the error on to the caller as it is.
-type unavailable struct{ error }
-
-func (e unavailable) Unwrap() error              { return e.error }
-func (e unavailable) GRPCStatus() *status.Status { return status.New(codes.Unavailable, e.Error()) }
 
 // watch starts the resolver of the channel cc.
 func (b *builder[T]) watch(cc resolver.ClientConn) (*watcher[T], error) {
