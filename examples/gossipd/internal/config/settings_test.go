@@ -2,7 +2,7 @@ package config
 
 import (
 	"errors"
-	"slices"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -82,11 +82,18 @@ func TestSuspiciousSettings(t *testing.T) {
 			t.Errorf("%+v: the log is %q, want %q in it", c, &logs, c.want)
 		}
 	}
-	s := Settings{trustedOrigins: []string{"https://ops.example/"}, keep: []string{"config:*", "user:", "*"}}
+	s := Settings{trustedOrigins: []string{"https://ops.example/"}}
 	if got := s.Origins(); got[0] != "https://ops.example" {
 		t.Errorf("trusted origins are %q, want no slash at the end", got)
 	}
-	if got, want := s.prefixes(), []string{"config:", "user:", ""}; !slices.Equal(got, want) {
-		t.Errorf("%q keep the prefixes %q, want %q", s.keep, got, want)
+}
+
+func TestKeepIsNoRegularExpression(t *testing.T) {
+	for prefix, isValid := range map[string]bool{"*": true, "config:*": true, "^config:": false, "config:.*": false, ".*": false} {
+		s := Settings{Cluster: "demo", Name: "a", Store: t.TempDir(), logFormat: "JSON", keep: []string{prefix}}
+		_, err := s.NodeConfig(io.Discard)
+		if (err == nil) != isValid || err != nil && !strings.Contains(err.Error(), "--keep: ") {
+			t.Errorf("--keep %s: error %v, want valid: %t, or an error that names the flag", prefix, err, isValid)
+		}
 	}
 }

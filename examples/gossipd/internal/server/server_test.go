@@ -182,6 +182,29 @@ func TestAckParameters(t *testing.T) {
 	}
 }
 
+func TestStoredWriteUnderPrefixWithAsterisk(t *testing.T) {
+	cfg := gossip.Config{Store: new(storage.Memory), KeepInfos: []string{"tenant:*:config:"}}
+	g, view := newNode(t, cfg)
+	defer g.Start(t.Context())()
+	h := (&Server{Node: g, Config: cfg, Members: view}).handler()
+	for _, c := range []struct {
+		method, target string
+		isPersisted    bool
+	}{
+		{"PUT", "info?key=tenant:a:config:x", true},
+		{"PUT", "info?key=tenant:a:cache:x", false},
+		{"PUT", "info?key=old:tenant:a:config:x", false},
+		{"DELETE", "infos?prefix=tenant:a:config:", true},
+		{"DELETE", "infos?prefix=tenant:a:", false},
+	} {
+		w := httptest.NewRecorder()
+		h.ServeHTTP(w, httptest.NewRequest(c.method, "http://localhost/v1/"+c.target+"&stored=1m", nil))
+		if isRefused := strings.Contains(w.Body.String(), "does not persist"); isRefused == c.isPersisted || !isRefused && w.Code != http.StatusOK {
+			t.Errorf("%s %s: status %d, %s, want persisted: %t", c.method, c.target, w.Code, w.Body, c.isPersisted)
+		}
+	}
+}
+
 // TestHealth checks the probes before the node starts, while it runs, after it has left, and after it has stopped.
 func TestHealth(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})

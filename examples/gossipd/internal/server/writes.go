@@ -113,9 +113,16 @@ func (s *Server) write(change func(r *http.Request, key string, want acks) error
 	}))
 }
 
-// persists reports whether key matches one of the --keep prefixes.
+// persists reports whether key matches one of the --keep prefixes, in which "*" stands for any text.
 func (s *Server) persists(key string) bool {
-	return slices.ContainsFunc(s.Config.KeepInfos, func(prefix string) bool { return strings.HasPrefix(key, prefix) })
+	return slices.ContainsFunc(s.Config.KeepInfos, func(prefix string) bool {
+		parts := strings.Split(prefix, "*")
+		rest, ok := strings.CutPrefix(key, parts[0])
+		for i := 1; ok && i < len(parts); i++ {
+			_, rest, ok = strings.Cut(rest, parts[i])
+		}
+		return ok
+	})
 }
 
 func (s *Server) put(r *http.Request, key string, want acks) error {
