@@ -203,7 +203,7 @@ func TestSmallMemberJoinsALargeCluster(t *testing.T) {
 					results.add(fmt.Sprint(all[1].Put(t.Context(), fmt.Sprint("tick:", n), nil, nil)))
 				})
 				d.rate = 200_000
-				small := d.start(podLimits(gossip.Limits{Bytes: limit}))
+				small := d.start(podLimits(gossip.Limits{Bytes: limit}), unawaited)
 				time.Sleep(10 * time.Second)
 				stop()
 				if results.others("<nil>") > 0 {
