@@ -13,15 +13,16 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossip/metrics"
-	lru "github.com/hashicorp/golang-lru/v2"
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
 var (
@@ -140,13 +141,9 @@ func main() {
 		}
 		return nil, nil // an error would count as a failed call in the metrics
 	}}
-	cfg := grapevine.Config{Cluster: "cache", Listen: *listen, Seeds: flag.Args(), WaitReady: flag.NArg() > 0}
-	if key := os.Getenv("CLUSTER_KEY"); key != "" { // required, except on loopback
-		cfg.Keys = [][]byte{[]byte(key)}
-	}
 	listener, err := net.Listen("tcp", *web)
 	if err == nil {
-		err = c.run(cfg, listener)
+		err = c.run(grapevine.Config{Cluster: "cache", Listen: *listen, Seeds: flag.Args(), WaitReady: flag.NArg() > 0}, listener)
 	}
 	if err != nil {
 		log.Fatal(err)

@@ -18,6 +18,9 @@ import (
 func (c *cache) run(cfg grapevine.Config, listener net.Listener) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
+	if key := os.Getenv("CLUSTER_KEY"); key != "" { // required, except on loopback
+		cfg.Keys = [][]byte{[]byte(key)}
+	}
 	var server http.Server
 	cfg.Setup = func(node *grapevine.Node) error {
 		if err := errors.Join(c.join(node), node.Bootstrap()); err != nil { // A cache need not wait for seeds that are down.

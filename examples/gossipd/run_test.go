@@ -208,7 +208,7 @@ func TestChosenAddressIsLogged(t *testing.T) {
 	t.Parallel()
 	for listen, want := range map[string]bool{":0": true, "127.0.0.1:0": false} {
 		dir := t.TempDir()
-		p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+listen, "--store="+dir)
+		p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+listen, "--allow-plaintext", "--store="+dir)
 		p.start()
 		p.want("ready", "check", "--wait=1m")
 		p.stop(syscall.SIGTERM)
