@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -146,7 +147,10 @@ func (c *cluster) stop(first, end int) {
 		if c.members[i] == nil {
 			return nil
 		}
-		return c.members[i].Close()
+		if err := c.members[i].Close(); !errors.Is(err, gossip.ErrTooFewPeers) { // in a storm, no peer may confirm the writes
+			return err
+		}
+		return nil
 	})
 }
 

@@ -19,6 +19,7 @@ func startNode(ctx context.Context, cfg nodeConfig) (*node, error) {
 		Seeds:     cfg.seeds,
 		DialOnly:  cfg.isDialOnly,
 		Logger:    slog.New(slog.DiscardHandler),
+		Setup:     (*grapevine.Node).Bootstrap, // no list of seeds shows when a cluster with the seed "*" is complete
 		Configure: func(c *gossip.Config) { c.Timers.Ping, c.Timers.Dial = cfg.ping, cfg.dial },
 	})
 	if err != nil {
