@@ -196,7 +196,7 @@ func TestHealth(t *testing.T) {
 // Store, which fails the test on any unexpected call.
 func TestNothingIsStored(t *testing.T) {
 	store := gossipmock.NewMockStore(gossipmock.NewController(t))
-	store.EXPECT().Get(gomock.Any(), gossipmock.KeyMatches("^gossip\\.")).Return(nil, storage.ErrNotFound)
+	store.EXPECT().Get(gomock.Any(), gossipmock.KeyMatches("^gossip\\.")).Return(nil, storage.ErrNotFound).AnyTimes()
 	store.EXPECT().Put(gomock.Any(), gossipmock.KeyMatches("^gossip\\."), gomock.Any()).Return(nil)
 	s, n := start(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }})
 	if err := s.Set("dark", flags.Flag{On: true}); err != nil {

@@ -123,7 +123,7 @@ func (p *proc) startNative(seeds []string) error {
 					}
 				}
 			}()
-			return nil
+			return n.Bootstrap() // like memberlist, it starts even if no seed admits it
 		},
 	})
 	return err
