@@ -1,0 +1,26 @@
+// Package defaultstest searches for lost writes in clusters that use only the settings of the README's first snippet:
+// Cluster, an address and Seeds. The nodes are real ones in virtual time, and an in-memory transport stands for Listen.
+//
+// # The search
+//
+// TestReplacements starts one to five nodes, and replaces each of them at least once while they put and delete keys. It
+// varies the seeds, the addresses, the order and the pace, and adds late networks, partitions and crashes. Like a rolling
+// update, it waits for Start to return before it goes on.
+//
+// # The oracle
+//
+// The oracle knows only what the calls have returned, and what each node showed when it stopped. It checks these promises:
+//
+//   - An accepted write is lost only if the Close of a node that had it returned an error, or if the last node that had it
+//     crashed or was stopped with no other node running.
+//   - Every node becomes ready, unless it waits for a seed that is gone for good.
+//   - Close returns nil when a whole cluster stops, together or one node after another.
+//
+// # Running the search
+//
+// By default, go test runs a fixed sample of the seeds, and a smaller one with -short. GRAPEVINE_REPLACEMENTS=count,seed runs
+// count plans, starting at seed. A seed fixes the plan, but not the nodes' own random choices, so a failure prints its steps
+// and may need several attempts to recur. GRAPEVINE_TRACE=1 adds the nodes' warnings to the steps:
+//
+//	GRAPEVINE_REPLACEMENTS=1,1234 GRAPEVINE_TRACE=1 go test -count=20 ./internal/acceptance/defaultstest
+package defaultstest

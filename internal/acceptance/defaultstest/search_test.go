@@ -1,0 +1,79 @@
+package defaultstest
+
+import (
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
+)
+
+func TestMain(m *testing.M) {
+	shortrun.CollectLessOften()
+	slog.SetDefault(slog.New(slog.DiscardHandler)) // the nodes have no Logger
+	m.Run()
+}
+
+func TestReplacements(t *testing.T) {
+	count, first := 300, uint64(1)
+	if testing.Short() {
+		count = 100
+	}
+	if text := os.Getenv("GRAPEVINE_REPLACEMENTS"); text != "" {
+		if _, err := fmt.Sscanf(text, "%d,%d", &count, &first); err != nil || count < 1 {
+			t.Fatalf("GRAPEVINE_REPLACEMENTS is %q, want a count and a first seed, such as 5000,1", text)
+		}
+	}
+	counts, failed := map[outcome]int{}, 0
+	for seed := first; seed < first+uint64(count); seed++ {
+		p, w, seen := run(t, seed)
+		for o, has := range seen {
+			if has {
+				counts[o]++
+			}
+		}
+		if len(w.failures) > 0 {
+			failed++
+			t.Errorf("seed %d: %s\nplan: %+v\n%s\nreplay: GRAPEVINE_REPLACEMENTS=1,%d GRAPEVINE_TRACE=1",
+				seed, strings.Join(w.failures, "; "), p, strings.Join(w.steps, "\n"), seed)
+		}
+	}
+	t.Logf("of %d runs, %d failed", count, failed)
+	for _, o := range slices.Sorted(maps.Keys(counts)) {
+		t.Logf("%5d %s", counts[o], o)
+	}
+	if count < 100 {
+		return
+	}
+	// A library that never starts, or whose Close always fails, would satisfy the oracle. So would plans that excuse every loss.
+	for o, percent := range map[outcome]int{keptAll: 40, keptInFaults: 15, faultless: 15} {
+		if counts[o]*100 < percent*count {
+			t.Errorf("the search is vacuous: %d of %d runs %s, want at least %d%%", counts[o], count, o, percent)
+		}
+	}
+	if got := counts[falseAlarm]; got*20 > counts[faultless] {
+		t.Errorf("%d runs %s, want at most 5%% of the %d without faults", got, falseAlarm, counts[faultless])
+	}
+}
+
+// run plays and judges the plan of one seed.
+func run(t *testing.T, seed uint64) (p plan, w *world, seen map[outcome]bool) {
+	r := rand.New(rand.NewPCG(seed, 0))
+	p = newPlan(r)
+	synctest.Test(t, func(*testing.T) {
+		w = newWorld(p.latency)
+		if os.Getenv("GRAPEVINE_TRACE") != "" {
+			slog.SetDefault(slog.New(slog.NewTextHandler(w, nil)))
+		}
+		u := &update{plan: p, world: w}
+		isComplete := u.play(r)
+		seen = w.judge(r, isComplete)
+	})
+	return p, w, seen
+}
