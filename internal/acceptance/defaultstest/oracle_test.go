@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/grapevine-go/grapevine"
 )
 
 // An outcome is something that the search counts once per run.
@@ -17,6 +19,8 @@ const (
 	lostReported outcome = "lost a write, and Close reported it"
 	lostInCrash  outcome = "lost a write whose last holder crashed"
 	lostWithLast outcome = "lost a write whose last holder was stopped with no other node running"
+	lostAlone    outcome = "lost a write whose last holder was always alone"
+	lostApart    outcome = "lost a write whose last holder knew of no running node"
 	seedIsGone   outcome = "waited for a seed that is gone for good"
 	closeFailed  outcome = "had an error from Close"
 	calmError    outcome = "had an error from Close without any fault"
@@ -30,9 +34,7 @@ func (w *world) judge(r *rand.Rand, isComplete bool) map[outcome]bool {
 	healed := w.healed
 	w.mu.Unlock()
 	time.Sleep(time.Until(healed))
-	if isComplete {
-		w.settle()
-	}
+	w.settle()
 	if w.checkStalls() {
 		seen[seedIsGone] = true
 		w.reviveSeeds()
@@ -68,6 +70,30 @@ func (w *world) judge(r *rand.Rand, isComplete bool) map[outcome]bool {
 	return seen
 }
 
+// checkStart checks a process whose Start began at the given time, and has just returned. If a seed has been running for all that
+// time, and has entries, an empty node must have joined a node that was ready before, or that need not wait.
+// The caller holds mu.
+func (w *world) checkStart(p *process, began time.Time) {
+	members := p.node.Members()
+	hasSource := slices.ContainsFunc(w.processes, func(q *process) bool {
+		if q == p || !q.exited.IsZero() && !q.exited.After(began) {
+			return false
+		}
+		isMember := slices.ContainsFunc(members, func(m grapevine.Member) bool { return m.Address == q.address })
+		isReady := q.node != nil && q.running.Before(began) || len(q.seeds) == 0 || slices.ContainsFunc(q.seeds, w.hasLeft)
+		return isReady && (isMember || !q.stopping.IsZero()) // a node that is stopping may have left the list already
+	})
+	for _, address := range p.seeds {
+		seed := w.listening(address)
+		if !hasSource && len(keysOf(p)) == 0 && seed != nil && seed.isRunning() && seed.running.Before(began) && len(keysOf(seed)) > 0 {
+			w.failf("%s is ready and empty, although its seed %s has entries", p.address, address)
+		}
+	}
+}
+
+// hasLeft reports whether a node may do without the seed at the address, because that is on its machine and not running.
+func (w *world) hasLeft(address string) bool { return !w.hasHosts && w.listening(address) == nil }
+
 // listening returns the process at the address, or nil. The caller holds mu.
 func (w *world) listening(address string) *process {
 	for _, p := range w.processes {
@@ -78,26 +104,25 @@ func (w *world) listening(address string) *process {
 	return nil
 }
 
-// checkStalls reports whether any process is not ready. Each such process must have no ready seed, and depend on one that is gone.
+// checkStalls reports whether any process is not ready. None of them may have a ready seed, and one must have a seed
+// that is gone.
 func (w *world) checkStalls() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	unready := w.where((*process).isUnready)
+	isSeedGone := false
 	for _, p := range unready {
-		needed, isExcused := slices.Clone(p.seeds), false
-		for i := 0; i < len(needed); i++ {
-			switch seed := w.listening(needed[i]); {
+		for _, address := range p.seeds {
+			switch seed := w.listening(address); {
 			case seed == nil:
-				isExcused = true
-			case seed.isUnready():
-				needed = append(needed, slices.DeleteFunc(slices.Clone(seed.seeds), func(s string) bool { return slices.Contains(needed, s) })...)
-			case i < len(p.seeds):
-				w.failf("%s is not ready, although its seed %s is ready", p.address, seed.address)
+				isSeedGone = true
+			case !seed.isUnready():
+				w.failf("%s is not ready, although its seed %s is ready", p.address, address)
 			}
 		}
-		if !isExcused {
-			w.failf("%s is not ready, although no seed is gone", p.address)
-		}
+	}
+	if len(unready) > 0 && !isSeedGone {
+		w.failf("%s is not ready, although no seed is gone", unready[0].address)
 	}
 	return len(unready) > 0
 }
@@ -155,8 +180,18 @@ func (w *world) excuse(wr *write) outcome {
 		return lostInCrash
 	case !slices.ContainsFunc(w.processes, func(p *process) bool { return p.outlives(last) }):
 		return lostWithLast
+	case slices.ContainsFunc(w.processes, func(p *process) bool { return p.outlives(last) && last.knows(p) }):
+		return ""
+	case len(last.met) == 0:
+		return lostAlone
+	default:
+		return lostApart
 	}
-	return ""
+}
+
+// knows reports whether the address of q is a seed of p, or has been that of a member.
+func (p *process) knows(q *process) bool {
+	return p.met[q.address] || slices.Contains(p.seeds, q.address)
 }
 
 // outlives reports whether p was running during the whole Close of q.

@@ -22,6 +22,7 @@ const (
 type plan struct {
 	size       int
 	layout     layout
+	hasHosts   bool // each node has a machine of its own
 	latency    time.Duration
 	pace       time.Duration // the longest pause between two steps
 	together   int           // the most nodes that are replaced concurrently
@@ -34,8 +35,10 @@ type plan struct {
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 func oneIn(r *rand.Rand, n int) bool           { return r.IntN(n) == 0 }
 
+func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
+
 // fork returns a source for another goroutine.
-func fork(r *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), 0)) }
+func fork(r *rand.Rand) *rand.Rand { return newRand(r.Uint64()) }
 
 func newPlan(r *rand.Rand) plan {
 	const ms = time.Millisecond
@@ -49,6 +52,7 @@ func newPlan(r *rand.Rand) plan {
 		staleSeeds: oneIn(r, 4),
 		hasCuts:    r.IntN(5) < 3,
 		hasCrashes: oneIn(r, 4),
+		hasHosts:   oneIn(r, 2),
 	}
 }
 
@@ -156,10 +160,30 @@ func (u *update) replaceAll(r *rand.Rand, slots []int, addresses []string, gener
 			addresses[i] = fmt.Sprintf("%c%d", 'a'+i, generation)
 		}
 	}
+	// In an outage, the old processes all stop, and the new ones can at first reach only each other.
+	var stopped *sync.WaitGroup
+	var isolate func()
+	if u.hasCuts && len(slots) > 1 && oneIn(r, 2) {
+		stopped = new(sync.WaitGroup)
+		stopped.Add(len(slots))
+		var side []string
+		for _, i := range slots {
+			side = append(side, addresses[i])
+		}
+		length := outage(r)
+		isolate = sync.OnceFunc(func() { u.cut(length, side...) })
+	}
+	between := func() {
+		if stopped != nil {
+			stopped.Done()
+			stopped.Wait()
+			isolate()
+		}
+	}
 	for _, i := range slots {
 		old, r := u.slots[i], fork(r)
 		hasMoved := addresses[i] != old.address
-		startsFirst := hasMoved && !oneIn(r, 3)
+		startsFirst := hasMoved && stopped == nil && !oneIn(r, 3)
 		seeds := u.seedsOf(i, addresses)
 		if startsFirst {
 			seeds = u.seedsOf(i, before)
@@ -174,7 +198,7 @@ func (u *update) replaceAll(r *rand.Rand, slots []int, addresses []string, gener
 			seeds = slices.Compact(seeds)
 		}
 		wg.Go(func() {
-			if !u.replace(r, i, addresses[i], seeds, startsFirst) {
+			if !u.replace(r, i, addresses[i], seeds, startsFirst, between) {
 				hasStalled.Store(true)
 			}
 		})
@@ -183,7 +207,8 @@ func (u *update) replaceAll(r *rand.Rand, slots []int, addresses []string, gener
 	return !hasStalled.Load()
 }
 
-func (u *update) replace(r *rand.Rand, slot int, address string, seeds []string, startsFirst bool) bool {
+// replace replaces the process of one slot, and calls between after the first of the two steps.
+func (u *update) replace(r *rand.Rand, slot int, address string, seeds []string, startsFirst bool, between func()) bool {
 	old := u.slots[slot]
 	start := func() bool {
 		u.slots[slot] = u.launch(r, address, seeds)
@@ -216,6 +241,7 @@ func (u *update) replace(r *rand.Rand, slot int, address string, seeds []string,
 	if !first() {
 		return false
 	}
+	between()
 	time.Sleep(u.pause(r))
 	return second()
 }

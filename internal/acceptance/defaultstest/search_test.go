@@ -4,10 +4,8 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -40,8 +38,7 @@ func TestReplacements(t *testing.T) {
 		}
 		if len(w.failures) > 0 {
 			failed++
-			t.Errorf("seed %d: %s\nplan: %+v\n%s\nreplay: GRAPEVINE_REPLACEMENTS=1,%d GRAPEVINE_TRACE=1",
-				seed, strings.Join(w.failures, "; "), p, strings.Join(w.steps, "\n"), seed)
+			t.Errorf("seed %d: %s\nplan: %+v\nreplay: GRAPEVINE_REPLACEMENTS=1,%d GRAPEVINE_TRACE=1", seed, w.report(), p, seed)
 		}
 	}
 	t.Logf("of %d runs, %d failed", count, failed)
@@ -64,10 +61,10 @@ func TestReplacements(t *testing.T) {
 
 // run plays and judges the plan of one seed.
 func run(t *testing.T, seed uint64) (p plan, w *world, seen map[outcome]bool) {
-	r := rand.New(rand.NewPCG(seed, 0))
+	r := newRand(seed)
 	p = newPlan(r)
 	synctest.Test(t, func(*testing.T) {
-		w = newWorld(p.latency)
+		w = newWorld(p.latency, p.hasHosts)
 		if os.Getenv("GRAPEVINE_TRACE") != "" {
 			slog.SetDefault(slog.New(slog.NewTextHandler(w, nil)))
 		}

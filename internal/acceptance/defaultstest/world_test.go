@@ -26,7 +26,8 @@ type process struct {
 	running, stopping, exited time.Time
 	hasCrashed                bool
 	closeErr                  error
-	held                      []*write // the writes that the node showed when it stopped
+	met                       map[string]bool // the addresses of the other nodes that it has listed as members
+	held                      []*write        // the writes that the node showed when it stopped
 }
 
 func (p *process) isStarting() bool { return p.node == nil && p.exited.IsZero() }
@@ -52,9 +53,10 @@ type write struct {
 
 // A world is a network with its processes, and a record of what they did. It is safe for concurrent use.
 type world struct {
-	net   *memnet.Network
-	began time.Time
-	tasks sync.WaitGroup // the calls of Start, and the faults that have yet to end
+	net      *memnet.Network
+	hasHosts bool // each node has a machine of its own
+	began    time.Time
+	tasks    sync.WaitGroup // the calls of Start, the watches of members, and the faults that have yet to end
 
 	mu        sync.Mutex // guards the remaining fields
 	processes []*process
@@ -69,11 +71,22 @@ type world struct {
 	steps   []string
 }
 
-func newWorld(latency time.Duration) *world {
-	return &world{net: memnet.New(nil, &memnet.Options{Latency: latency}), began: time.Now(), cuts: map[*[]string]bool{}}
+func newWorld(latency time.Duration, hasHosts bool) *world {
+	return &world{net: memnet.New(nil, &memnet.Options{Latency: latency}), hasHosts: hasHosts, began: time.Now(), cuts: map[*[]string]bool{}}
 }
 
 func addr(name string) transport.Addr { return transport.MakeAddr("mem", name) }
+
+// A hostTransport renames the network, because a node takes the addresses of "mem" for those of its own machine.
+type hostTransport struct{ transport.Transport }
+
+func (t hostTransport) Addr() transport.Addr {
+	return transport.MakeAddr("lan", t.Transport.Addr().String())
+}
+
+func (t hostTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	return t.Transport.Dial(ctx, addr(to.String()))
+}
 
 func (w *world) logf(format string, args ...any) {
 	w.stepsMu.Lock()
@@ -92,6 +105,11 @@ func (w *world) failf(format string, args ...any) {
 	w.failures = append(w.failures, fmt.Sprintf(format, args...))
 }
 
+// report returns the broken promises and the steps. No process may be starting or stopping.
+func (w *world) report() string {
+	return strings.Join(w.failures, "; ") + "\n" + strings.Join(w.steps, "\n")
+}
+
 // where returns the processes that satisfy f. The caller holds mu.
 func (w *world) where(f func(*process) bool) []*process {
 	return slices.DeleteFunc(slices.Clone(w.processes), func(p *process) bool { return !f(p) })
@@ -106,15 +124,19 @@ func (w *world) running() []*process {
 // start calls Start in the background. As in the README, its context has no deadline.
 func (w *world) start(address string, seeds []string) *process {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &process{address: address, seeds: seeds, cancel: cancel, started: make(chan struct{})}
+	p := &process{address: address, seeds: seeds, cancel: cancel, started: make(chan struct{}), met: map[string]bool{}}
 	cfg := grapevine.Config{Cluster: "demo", Transport: w.net.Listen(address)}
+	if w.hasHosts {
+		cfg.Transport = hostTransport{cfg.Transport}
+	}
 	for _, seed := range seeds {
-		cfg.Seeds = append(cfg.Seeds, "mem:"+seed)
+		cfg.Seeds = append(cfg.Seeds, cfg.Transport.Addr().Network()+":"+seed)
 	}
 	w.logf("%s starts with the seeds %v", address, seeds)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.processes = append(w.processes, p)
+	began := time.Now()
 	w.tasks.Go(func() {
 		defer close(p.started)
 		node, err := grapevine.Start(ctx, cfg)
@@ -129,6 +151,17 @@ func (w *world) start(address string, seeds []string) *process {
 		}
 		p.node, p.running = node, time.Now()
 		w.logf("%s runs, and has %v", address, keysOf(p))
+		w.checkStart(p, began)
+		changes := node.WatchMembers(ctx)
+		w.tasks.Go(func() {
+			for e := range changes {
+				w.mu.Lock()
+				if e.Member.Address != address {
+					p.met[e.Member.Address] = true
+				}
+				w.mu.Unlock()
+			}
+		})
 	})
 	return p
 }
