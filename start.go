@@ -26,7 +26,7 @@ import (
 // members. A node without seeds is ready immediately. The caller must call [Node.Shutdown] or [Node.Close].
 //
 // A node that reaches no ready node waits until all of its seeds are running, because one of them may hold the last copy of
-// the data. Meanwhile its log names the missing seeds. So that nodes can start one at a time, it does not wait for a seed on
+// the data. It also waits while another member does. Meanwhile its log names the missing seeds. So that nodes can start one at a time, it does not wait for a seed on
 // this machine that refuses the connection, nor for any seed if it has restored the entries of an earlier run in which it
 // was ready; see [Config.Persist]. [Config.WaitReady] removes both exceptions. A service that can rebuild its data need never
 // wait for a seed, and says so with

@@ -28,6 +28,7 @@ func (j *joining) checkReady() {
 		isTooSmall:      s.caughtUp && j.core.IsTooSmall(),
 		awaitsWithheld:  j.core.AwaitsWithheld(),
 		awaitsDropped:   j.core.AwaitsDropped(),
+		awaitsOthers:    j.core.AwaitsOthersSeeds(),
 	}
 	if j.excusesSeeds && s.isBootstrapped { // the application accepts whatever fits
 		facts.isCaughtUp = j.isSynced
@@ -94,6 +95,7 @@ type readiness struct {
 	isTooSmall      bool // see core.Core.IsTooSmall
 	awaitsWithheld  bool // see core.Core.AwaitsWithheld
 	awaitsDropped   bool // see core.Core.AwaitsDropped
+	awaitsOthers    bool // see core.Core.AwaitsOthersSeeds
 }
 
 // obstacle decides whether the node is ready. If there are several obstacles, it returns the one that needs an operator
@@ -122,6 +124,8 @@ func (r readiness) obstacle() obstacle {
 		return missingSeeds
 	case r.isCaughtUp && r.hasPartialSeeds:
 		return partialSeeds
+	case r.isCaughtUp && r.awaitsOthers:
+		return othersSeeds
 	}
 	return catchingUp
 }

@@ -27,6 +27,7 @@ type departure struct {
 	isStopping bool
 
 	lostAt     int64 // monotonic time at which the node last lost a link to a peer that was not stopping, or 0
+	departedAt int64 // monotonic time at which the node last learned that a member has left, or 0
 	endedInCut bool  // the link that closed last has timed out just after that time, as when a partition begins
 
 	isUnconfirmed bool // the handover has ended without a successor; see Reply.Unconfirmed
