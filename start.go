@@ -66,6 +66,9 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 			err = fmt.Errorf("%w: %w", err, gossip.ErrNotReady)
 		}
 		closeErr := n.Close()
+		if errors.Is(closeErr, hook.ErrLoss) {
+			closeErr = nil // only Setup can have written, and the next start calls it again
+		}
 		if closeErr != nil && n.stopGossip != nil && errors.Is(err, gossip.ErrStopped) {
 			err, closeErr = closeErr, nil // the node stopped by itself, and Close has returned the reason
 		}

@@ -8,6 +8,8 @@ import (
 	"net"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -242,10 +244,24 @@ func (a Attempt) String() string {
 	if name == "" {
 		name = printable.String(a.Addr.String())
 	}
-	if strings.Contains(a.Why, name) {
+	if containsWord(a.Why, name) {
 		return a.Why
 	}
 	return name + ": " + a.Why
+}
+
+// containsWord reports whether word occurs in text other than as a part of a longer word or number.
+func containsWord(text, word string) bool {
+	isInWord := func(r rune) bool { return unicode.IsLetter(r) || unicode.IsDigit(r) }
+	parts := strings.Split(text, word)
+	for i := 1; i < len(parts); i++ {
+		before, _ := utf8.DecodeLastRuneInString(parts[i-1])
+		after, _ := utf8.DecodeRuneInString(parts[i])
+		if !isInWord(before) && !isInWord(after) {
+			return true
+		}
+	}
+	return word == ""
 }
 
 // maxReason is the maximum length of Attempt.Why in bytes. The text may come from a peer, so it has to be bounded.

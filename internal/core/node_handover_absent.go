@@ -207,7 +207,21 @@ func (c *Core) MayLoseWrites(isStored func(key string) bool) bool {
 	default:
 		return false
 	}
-	return d.holdsAny(func(rec *Record) bool { return !isStored(rec.Key()) && !d.isHeldByWriter(h, rec) })
+	return d.holdsAny(func(rec *Record) bool {
+		isShared := h.sharedAt != 0 && rec.Taken < h.sharedAt
+		return !isStored(rec.Key()) && !isShared && !d.isHeldByWriter(h, rec)
+	})
+}
+
+// lastShared returns the latest monotonic time at which a peer that stays had all of this node's writes, or 0. It is always 0
+// unless the clock may stand still. No confirmation arrives while it does, so an earlier one has to suffice.
+func (d *departure) lastShared() (at int64) {
+	for _, l := range d.links.all {
+		if d.cfg.Immediate && l.phase == linked && l.Node != 0 && d.stays(l) {
+			at = max(at, l.sync.commonAt)
+		}
+	}
+	return at
 }
 
 // isHeldByWriter reports whether another process has written rec, and nothing shows that it has stopped or is about to.

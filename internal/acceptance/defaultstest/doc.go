@@ -4,7 +4,7 @@
 // # The search
 //
 // TestReplacements starts one to five nodes, and replaces each of them at least once while they put and delete keys. It
-// varies the seeds, the addresses, the order and the pace, and adds late networks, partitions and crashes. Like a rolling
+// varies the seeds, the addresses, the machines, the order and the pace, and adds late networks, partitions and crashes. Like a rolling
 // update, it waits for Start to return before it goes on.
 //
 // # The oracle
@@ -13,8 +13,13 @@
 //
 //   - An accepted write is lost only if the Close of a node that had it returned an error, or if the last node that had it
 //     crashed or was stopped with no other node running.
+//   - A node does not become ready on its own while a seed that has entries is running.
 //   - Every node becomes ready, unless it waits for a seed that is gone for good.
 //   - Close returns nil when a whole cluster stops, together or one node after another.
+//
+// Another node counts as running only if its address is a seed of the stopping node, or has been that of a member. A node
+// without seeds that nobody has dialed yet cannot be told from one that was always alone, whose Close must stay quiet. Nor can
+// a group of nodes that has never met the others be told from a whole cluster. The search counts such losses separately.
 //
 // # Running the search
 //

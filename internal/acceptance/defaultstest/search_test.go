@@ -54,6 +54,9 @@ func TestReplacements(t *testing.T) {
 			t.Errorf("the search is vacuous: %d of %d runs %s, want at least %d%%", counts[o], count, o, percent)
 		}
 	}
+	if got := counts[lostAlone] + counts[lostApart]; got*100 > 8*count {
+		t.Errorf("%d of %d runs lost a write beside a node that its last holder did not know, want at most 8%%", got, count)
+	}
 	if got := counts[falseAlarm]; got*20 > counts[faultless] {
 		t.Errorf("%d runs %s, want at most 5%% of the %d without faults", got, falseAlarm, counts[faultless])
 	}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -284,4 +285,48 @@ func replaceAll(s *site, rng *rand.Rand) bool {
 		}
 	}
 	return true
+}
+
+// While a manual clock stands still, nothing crosses a network that has latency, so no peer can confirm anything during Close.
+func TestCloseWithAManualClockAndLatency(t *testing.T) {
+	for _, hasSpread := range []bool{true, false} {
+		t.Run(fmt.Sprint("the writes have spread: ", hasSpread), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				clk := gossiptest.NewClock(time.Time{})
+				s := &site{t, gossiptest.NewNetwork(clk, &gossiptest.NetworkOptions{Latency: time.Millisecond})}
+				var nodes []*grapevine.Node
+				for _, name := range []string{"a", "b", "c"} {
+					n, err := s.try(name, grapevine.Config{Clock: clk}, "a")
+					s.must(err)
+					nodes = append(nodes, n)
+				}
+				gossiptest.Advance(t, clk, 5*time.Second)
+				for _, n := range nodes {
+					s.put(n, "of:"+n.Addr())
+				}
+				if hasSpread {
+					gossiptest.Advance(t, clk, 3*time.Second)
+				}
+				for _, n := range nodes {
+					if err := n.Close(); errors.Is(err, gossip.ErrTooFewPeers) == hasSpread {
+						s.Errorf("Close of %s returned %v", n.Addr(), err)
+					}
+				}
+			})
+		})
+	}
+}
+
+// The name of the seed is also a part of the words "timed out after".
+func TestFailedStartNamesTheSeedAndReportsNoLoss(t *testing.T) {
+	onSite(t, func(s *site) {
+		s.isolate("b")
+		_, err := s.try("b", grapevine.Config{Setup: func(n *grapevine.Node) error {
+			return n.Put(s.Context(), "route:b", nil, &gossip.WriteOptions{NoWait: true})
+		}}, "a")
+		s.wantText(err, "(a: timed out")
+		if errors.Is(err, gossip.ErrTooFewPeers) {
+			s.Errorf("Start returned %v, want no report of lost writes", err)
+		}
+	})
 }
