@@ -66,3 +66,21 @@ func TestLastNodeIsQuietIfItHasMissedADeparture(t *testing.T) {
 		}
 	})
 }
+
+// The nodes tell each other that they wait for a seed. Once the last seed runs, that news must not keep circulating.
+func TestNewClusterIsReadySoonAfterItsLastSeed(t *testing.T) {
+	inWorld(t, true, func(w *world) {
+		var seeds []string
+		for i := range 12 {
+			seeds = append(seeds, fmt.Sprint("n", i))
+		}
+		for _, address := range seeds {
+			time.Sleep(300 * time.Millisecond)
+			w.start(address, seeds)
+		}
+		time.Sleep(4 * time.Second)
+		if got := len(w.running()); got != len(seeds) {
+			t.Errorf("%d of %d nodes are ready", got, len(seeds))
+		}
+	})
+}
