@@ -18,7 +18,7 @@
 //   - Close returns nil when a whole cluster stops, together or one node after another.
 //
 // Another node counts as running only if its address is a seed of the stopping node, or has been that of a member. A node
-// without seeds that nobody has dialed yet cannot be told from one that was always alone, whose Close must stay quiet. Nor can
+// without seeds that no node has dialed yet cannot be told from one that was always alone, whose Close must stay quiet. Nor can
 // a group of nodes that has never met the others be told from a whole cluster. The search counts such losses separately.
 //
 // # Running the search

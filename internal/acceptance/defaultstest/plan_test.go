@@ -192,7 +192,7 @@ func (u *update) replaceAll(r *rand.Rand, slots []int, addresses []string, gener
 			seeds = old.seeds
 		}
 		if len(seeds) == 0 && (hasMoved || len(old.seeds) > 0) {
-			// A node without seeds at an address that nobody knows would be a new cluster, and not a replacement.
+			// A node without seeds at an address that no node knows would be a new cluster, and not a replacement.
 			seeds = slices.Concat(before, addresses[1:])
 			slices.Sort(seeds)
 			seeds = slices.Compact(seeds)
