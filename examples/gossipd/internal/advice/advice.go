@@ -22,7 +22,8 @@ var phrases = []string{
 	"write it with WriteOptions.Repair (put --repair in gossipd)", `set it with "gossipd put --repair"`,
 	"use Forget", `use "gossipd forget"`,
 	"call Leave instead", `run "gossipd leave" instead`,
-	"call Bar again", `run "gossipd bar" again`,
+	"use Bar or Unbar", `use "gossipd bar" or "gossipd unbar"`,
+	"use members.View.Forget", `use "gossipd forget"`,
 	"bootstrap one of its nodes", `run "gossipd bootstrap" on one of its nodes`,
 	"it is in bytes, so write 50 << 20 for 50 MiB", "add a unit, as in 50MiB",
 	"it is in nanoseconds, so write 5 * time.Second for 5 s", "check its unit, as in 5s",
@@ -58,7 +59,6 @@ var phrases = []string{
 	// Settings.
 	"Admission.Names", "--tls-names",
 	"AllowPlaintext", "--allow-plaintext",
-	"Config.KeepInfos", "--keep",
 	"Config.ProtectDeletions", "--protect-deletions",
 	"Limits.Bytes", "--max-bytes",
 	"Limits.Infos", "--max-keys",
