@@ -3,8 +3,8 @@
 //
 //	mixed [flags] <directory of the released build> <directory of the current build>
 //
-// Each directory contains builds of the programs node, service, rooms, limiter and presence in .ci/released. The function run
-// lists the scenarios, and the comment of each says what it checks.
+// Each directory contains builds of the programs node, server, service, rooms, limiter and presence in .ci/released. The function
+// run lists the scenarios, and the comment of each says what it checks.
 //
 // Most scenarios take a few seconds, and each times out after two minutes. The exit status is 0 if all checks pass.
 package main
@@ -80,6 +80,10 @@ func run(releasedDir, currentDir string, opts *options) error {
 			c.env = append(c.env, "ZONES=1")
 			return c.roll(released, current, step)
 		}),
+		"rolling upgrade of servers without keys":   with("server", replaceServers(nil, nil)),
+		"rolling upgrade of servers with keys":      with("server", replaceServers([]string{withKey}, []string{withKey})),
+		"rolling upgrade of servers that adds keys": with("server", replaceServers(nil, []string{withKey, withPlaintext}, []string{withKey})),
+
 		"store":                              with("node", (*cluster).reopen),
 		"idle":                               with("node", (*cluster).idle),
 		"bulk":                               with("node", (*cluster).bulk),
