@@ -176,7 +176,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	}
 	if s := n.Status(); !joined && s.Partitioned && len(s.Attempts) > 0 {
 		n.log(cfg.Logger, func() {
-			cfg.Logger.Warn("node started alone, because it could not join its seeds",
+			cfg.Logger.Warn("node started alone, because it could not join its seeds; start them, or correct Config.Seeds",
 				nodelog.SelfKey, uint64(n.GetNodeID()), "why", fmt.Sprint(s.Attempts), nodelog.SelfNameKey, cfg.Name)
 		})
 	}

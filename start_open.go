@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -129,6 +130,11 @@ func listen(c *Config) (transport.Transport, error) {
 	case errors.Is(err, endpoint.ErrAnyClient):
 		return nil, fmt.Errorf("%w: listen on %q: %w\n\tcreate Config.TLS with transport.LoadTLS, or set its ClientCAs, and its ClientAuth to "+
 			"tls.RequireAndVerifyClientCert%s", gossip.ErrConfig, c.listenAddress(), endpoint.ErrAnyClient, otherwise)
+	case errors.Is(err, system.EADDRINUSE):
+		return nil, fmt.Errorf("Config.Listen: %w; give each node on this machine its own address, such as \"127.0.0.1:7947\", "+
+			"or stop the program that is using this one", err)
+	case err != nil && !strings.Contains(c.listenAddress(), ":"):
+		return nil, fmt.Errorf(`Config.Listen: %w; write "host:port", or ":port" for all interfaces`, err)
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", strings.Join(fields, " or "), err)
 	}

@@ -103,8 +103,9 @@ func TestErrorReleasesAddressAndDir(t *testing.T) {
 		change func(*grapevine.Config)
 	}{
 		{"Config.Dir", nil, func(c *grapevine.Config) { c.Dir = filepath.Join(os.Args[0], "dir") }},
-		{"Config.Listen", nil, func(c *grapevine.Config) { c.Listen = seed.Addr() }},
-		{"Config.Listen", nil, func(c *grapevine.Config) { c.Listen = "7946" }},
+		{"Config.Listen", nil, func(c *grapevine.Config) { c.Listen = "127.0.0.1:99999" }},
+		{"its own address", nil, func(c *grapevine.Config) { c.Listen = seed.Addr() }},
+		{"host:port", nil, func(c *grapevine.Config) { c.Listen = "7946" }},
 		{"Config.Advertise", nil, func(c *grapevine.Config) { c.Advertise = "127.0.0.1:99999" }},
 		{"Config.Advertise", nil, func(c *grapevine.Config) { c.Advertise = "127.0.0.1" }}, // a socket file has no port
 		{"Config.TLS", nil, func(c *grapevine.Config) { c.TLS = new(tls.Config) }},
