@@ -40,8 +40,8 @@
 //     refuses the write. [WriteOptions] sets a TTL or a version, and says what to wait for.
 //   - Show that a user or connection is present with [Key.Announce] or [Gossip.Announce].
 //   - Read with [Key.Read] and [Key.ReadFamily], or with [Gossip.GetInfo] and [Gossip.Infos].
-//   - Follow changes with [Key.Follow] and [Key.FollowFamily], or with [Gossip.Watch], which takes a regular
-//     expression unless [WatchOptions.Prefix] is set.
+//   - Follow changes with [Key.Follow] and [Key.FollowFamily], or with [Gossip.Watch], which takes a key
+//     prefix, or a regular expression that begins with "^".
 //   - Probe readiness with [Gossip.CheckReady], not with [Status.Ready], and stop with [Gossip.Shutdown].
 //
 // # Advanced API

@@ -36,7 +36,7 @@ func seatOf(key string) (st seat) {
 func (s *Service) guardSeats(ctx context.Context) {
 	ss := &s.sessions
 	// Without Every, a key that is deleted just after it was announced would not be reported.
-	opts := &gossip.WatchOptions{Prefix: true, Every: true, Redundant: true}
+	opts := &gossip.WatchOptions{Every: true, Redundant: true}
 	for sleep(ctx, restoreInterval) { // repeats only if the node's command queue was full
 		changes, err := s.node.Watch(ctx, rosterName+":", opts)
 		ss.doubts.Add(1) // for the time before the watch
