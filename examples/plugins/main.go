@@ -117,8 +117,13 @@ func run(ctx context.Context, out io.Writer, logger *slog.Logger, rawURL string)
 	wg.Wait()
 	defer func() {
 		for _, n := range nodes {
-			if n.Node != nil {
-				err = errors.Join(err, n.Close()) // a service would call Shutdown, which first lets its calls finish
+			if n.Node == nil {
+				continue
+			}
+			// A service would call Shutdown, which first lets its calls finish. On a broker, a node that has exited looks
+			// like one that is cut off, so the last node may report that nobody took its greetings. Nobody needs them.
+			if closeErr := n.Close(); !errors.Is(closeErr, gossip.ErrTooFewPeers) {
+				err = errors.Join(err, closeErr)
 			}
 		}
 	}()
