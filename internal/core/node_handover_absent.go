@@ -79,6 +79,25 @@ func (d *departure) listAbsent() {
 	}
 }
 
+// addFailedMembers adds the members that have failed since the handover began to handover.absent. A partition that began a few
+// seconds earlier would otherwise turn a member that remains into no reason at all to report a loss.
+func (d *departure) addFailedMembers() {
+	h := d.leaving
+	for m := range d.overlay.MembersAfter(d.node) {
+		if m.Addr.Address == "" || h.outcomes[m.Node] == memberStops || slices.Contains(h.absent, m.Addr) {
+			continue
+		}
+		rec := d.suspicions.descriptorRecord(m.Node)
+		if rec == nil || descriptorOf(rec).GetDraining() || !d.suspicions.hasFailed(rec) {
+			continue
+		}
+		if len(h.absent) == 0 && !d.holdsAny(func(*Record) bool { return true }) {
+			return
+		}
+		h.absent = append(h.absent, m.Addr)
+	}
+}
+
 // mayMissAbsentee reports whether an absentee may be running without this node's writes.
 func (d *departure) mayMissAbsentee() bool {
 	h := d.leaving

@@ -48,6 +48,22 @@ func TestChainOfNewNodesWaitsForTheFirstSeed(t *testing.T) {
 	}
 }
 
+// Two nodes stop together some seconds into a partition. For some delays, they take the third for failed during their handover.
+func TestMemberThatFailsDuringTheHandoverIsReported(t *testing.T) {
+	for delay := 4 * time.Second; delay < 12*time.Second; delay += 250 * time.Millisecond {
+		inWorld(t, true, func(w *world) {
+			a := w.run("a")
+			b := w.run("b", "a")
+			w.run("c", "a")
+			w.cut(20*time.Second, "c")
+			w.write(a, false)
+			time.Sleep(delay)
+			w.tasks.Go(func() { w.stop(b, byClose) })
+			w.stop(a, byClose)
+		})
+	}
+}
+
 // The restarted first node hears of c only from b, and so never learns that c has left too.
 func TestLastNodeIsQuietIfItHasMissedADeparture(t *testing.T) {
 	inWorld(t, false, func(w *world) {

@@ -70,17 +70,18 @@ func (w *world) judge(r *rand.Rand, isComplete bool) map[outcome]bool {
 	return seen
 }
 
-// checkStart checks a process whose Start began at the given time, and has just returned. If a seed has been running for all that
+// checkStart checks a process whose Start has just returned. If a seed has been running for all that
 // time, and has entries, an empty node must have joined a node that was ready before, or that need not wait.
 // The caller holds mu.
-func (w *world) checkStart(p *process, began time.Time) {
+func (w *world) checkStart(p *process) {
+	began := p.began
 	members := p.node.Members()
 	hasSource := slices.ContainsFunc(w.processes, func(q *process) bool {
 		if q == p || !q.exited.IsZero() && !q.exited.After(began) {
 			return false
 		}
 		isMember := slices.ContainsFunc(members, func(m grapevine.Member) bool { return m.Address == q.address })
-		isReady := q.node != nil && q.running.Before(began) || len(q.seeds) == 0 || slices.ContainsFunc(q.seeds, w.hasLeft)
+		isReady := q.node != nil && q.running.Before(began) || len(q.seeds) == 0 || w.mayExcuseSeed(q)
 		return isReady && (isMember || !q.stopping.IsZero()) // a node that is stopping may have left the list already
 	})
 	for _, address := range p.seeds {
@@ -91,8 +92,13 @@ func (w *world) checkStart(p *process, began time.Time) {
 	}
 }
 
-// hasLeft reports whether a node may do without the seed at the address, because that is on its machine and not running.
-func (w *world) hasLeft(address string) bool { return !w.hasHosts && w.listening(address) == nil }
+// mayExcuseSeed reports whether a seed on the machine of p may have refused it since its Start began. The caller holds mu.
+func (w *world) mayExcuseSeed(p *process) bool {
+	return !w.hasHosts && slices.ContainsFunc(p.seeds, func(address string) bool {
+		seed := w.listening(address)
+		return seed == nil || seed.began.After(p.began)
+	})
+}
 
 // listening returns the process at the address, or nil. The caller holds mu.
 func (w *world) listening(address string) *process {

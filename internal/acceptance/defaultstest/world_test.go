@@ -18,6 +18,7 @@ import (
 type process struct {
 	address string
 	seeds   []string
+	began   time.Time
 	cancel  context.CancelFunc // interrupts Start
 	started chan struct{}      // closed when Start has returned
 
@@ -124,7 +125,7 @@ func (w *world) running() []*process {
 // start calls Start in the background. As in the README, its context has no deadline.
 func (w *world) start(address string, seeds []string) *process {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &process{address: address, seeds: seeds, cancel: cancel, started: make(chan struct{}), met: map[string]bool{}}
+	p := &process{address: address, seeds: seeds, began: time.Now(), cancel: cancel, started: make(chan struct{}), met: map[string]bool{}}
 	cfg := grapevine.Config{Cluster: "demo", Transport: w.net.Listen(address)}
 	if w.hasHosts {
 		cfg.Transport = hostTransport{cfg.Transport}
@@ -136,7 +137,6 @@ func (w *world) start(address string, seeds []string) *process {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.processes = append(w.processes, p)
-	began := time.Now()
 	w.tasks.Go(func() {
 		defer close(p.started)
 		node, err := grapevine.Start(ctx, cfg)
@@ -151,7 +151,7 @@ func (w *world) start(address string, seeds []string) *process {
 		}
 		p.node, p.running = node, time.Now()
 		w.logf("%s runs, and has %v", address, keysOf(p))
-		w.checkStart(p, began)
+		w.checkStart(p)
 		changes := node.WatchMembers(ctx)
 		w.tasks.Go(func() {
 			for e := range changes {
