@@ -493,3 +493,18 @@ func TestRewriteNoticesEmptiedStore(t *testing.T) {
 		h.want("node ID", string(h.values["gossip.node"]), self)
 	})
 }
+
+// The mark precedes the first entries, so it may be all that a run has left in the store.
+func TestReadyNodeRemovesMarkOfInterruptedRun(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.values["gossip.unready"] = []byte("1")
+		h.start()
+		h.change("k=1")
+		h.Entries.NoteReady()
+		h.pass(2 * batch)
+		h.stop()
+		last, err := h.load()
+		h.want("error of Load", err, nil)
+		h.want("WasReady", last.WasReady(), true)
+	})
+}

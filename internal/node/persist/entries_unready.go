@@ -24,22 +24,24 @@ type readyState uint8
 
 const (
 	unmarked    readyState = iota // they are not, and the Store does not have unreadyKey
-	marked                        // they are not, and the Store may have unreadyKey
+	maybeMarked                   // they are not, and a Put of unreadyKey has failed
+	marked                        // they are not, and the Store has unreadyKey
 	storedReady                   // they are
 )
 
 // readReadyState returns the state of the Store from which r has been loaded. Damaged entries are no ready state, and
 // neither are the bans that a node stores without Config.KeepInfos.
 func (s *Entries) readReadyState(ctx context.Context, r *LastRun) (readyState, error) {
-	if !r.HadInfos {
+	if len(s.cfg.KeepInfos) == 0 {
 		return unmarked, nil
 	}
+	// The mark precedes the first entries, so a Store without entries may have it too.
 	switch _, err := s.store.Get(ctx, unreadyKey); {
 	case err == nil, errors.Is(err, storage.ErrDamaged):
 		return marked, nil
 	case !errors.Is(err, storage.ErrNotFound):
 		return 0, fmt.Errorf("read %q: %w", unreadyKey, err)
-	case len(r.Damaged) > 0, !slices.ContainsFunc(r.Records, func(rec *core.Record) bool { return !syskeys.IsBan(rec.Key()) }):
+	case !r.HadInfos, len(r.Damaged) > 0, !slices.ContainsFunc(r.Records, func(rec *core.Record) bool { return !syskeys.IsBan(rec.Key()) }):
 		return unmarked, nil
 	}
 	return storedReady, nil
@@ -57,9 +59,10 @@ func (s *Entries) NoteReady() {
 // markUnready must precede a write of entries.
 func (b *batch) markUnready(ctx context.Context) error {
 	s := b.s
-	if b.isReady || s.readyState != unmarked || len(s.cfg.KeepInfos) == 0 {
+	if b.isReady || s.readyState >= marked || len(s.cfg.KeepInfos) == 0 {
 		return nil
 	}
+	s.readyState = maybeMarked // a Put that fails may still take effect
 	if err := s.store.Put(ctx, unreadyKey, []byte("1")); err != nil {
 		return err
 	}
@@ -73,7 +76,7 @@ func (b *batch) markReady(ctx context.Context) error {
 	if !b.isReady {
 		return nil
 	}
-	if s.readyState == marked {
+	if s.readyState == marked || s.readyState == maybeMarked {
 		if err := s.store.Delete(ctx, unreadyKey); err != nil {
 			return err
 		}
