@@ -93,7 +93,7 @@ func TestProgramErrors(t *testing.T) {
 		{"Redis hangs up", "-redis", "redis://:secret@" + hangsUp, "connect to Redis at " + hangsUp},
 		{"Redis is silent", "-redis", "redis://:secret@" + silent, "connect to Redis at " + silent},
 		{"no scheme", "-redis", "user:secret@" + silent, "-redis: want a URL"},
-		{"wrong scheme", "-redis", "http://:secret@" + silent, "invalid URL scheme"},
+		{"wrong scheme", "-redis", "http://:secret@" + silent, "-redis: invalid URL: check its scheme"},
 		{"slash in password", "-redis", "redis://:/secret@" + silent, "-redis: want a URL"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -273,13 +273,24 @@ func TestSharedInboxPermissions(t *testing.T) {
 	for _, operation := range []string{"publish", "subscription"} {
 		cfg, err := memberConfig(patient(t), as(operation), operation)
 		check(t, err)
-		cfg.WaitReady, cfg.Logger = false, slog.New(slog.DiscardHandler)
-		n, err := grapevine.Start(patient(t), cfg)
-		check(t, err)
-		defer n.Close()
+		cfg.Logger = slog.New(slog.DiscardHandler)
+		waiting, failed := make(chan *grapevine.Node, 1), make(chan error, 1)
+		cfg.Setup = func(n *grapevine.Node) error { waiting <- n; return nil }
+		ctx, cancel := context.WithCancel(patient(t))
+		defer cancel()
+		go func() {
+			_, err := grapevine.Start(ctx, cfg)
+			failed <- err
+		}()
 		want := "permissions violation for " + operation + ` to "grapevine.demo.inbox._any_"`
-		eventually(t, func() error { return mentions(n.CheckReady(), want) })
-		check(t, n.Close())
+		select {
+		case n := <-waiting:
+			eventually(t, func() error { return mentions(n.CheckReady(), want) })
+		case err := <-failed:
+			t.Fatalf("Start = %v, want it to wait", err)
+		}
+		cancel()
+		check(t, mentions(<-failed, want))
 	}
 
 	r := &rollout{T: t, url: as("allowed")}

@@ -122,9 +122,22 @@ func TestSharedInboxDenied(t *testing.T) {
 		t.Parallel()
 		s := startServer(t, k)
 		g, log := newGroup(t, s.restrict(t, s.addr, "a", 2))
-		n, err := g.startNode(patient(t), "a")
+		ctx, cancel := context.WithCancel(patient(t))
+		defer cancel()
+		links, err := msgtransport.Listen(ctx, transport.MakeAddr("broker", "a"), g.broker, &streamtransport.Options{TLS: g.keys.TLS()})
 		check(t, err)
-		defer n.Close()
+		waiting, failed := make(chan *grapevine.Node, 1), make(chan error, 1)
+		go func() { // unlike the nodes of the program, this one does not bootstrap, and so Start waits
+			_, err := grapevine.Start(ctx, grapevine.Config{Cluster: cluster, Name: "a", Transport: links, Seeds: []string{"broker:*"},
+				Logger: g.logger, Setup: func(n *grapevine.Node) error { waiting <- n; return nil }})
+			failed <- err
+		}()
+		var n *grapevine.Node
+		select {
+		case n = <-waiting:
+		case err := <-failed:
+			t.Fatalf("Start = %v, want it to wait", err)
+		}
 		want := []string{cannotListen, sharedInbox, causes[k]}
 		eventually(t, func() error {
 			if err := n.CheckReady(); !containsAll(fmt.Sprint(err), want...) {
@@ -133,6 +146,10 @@ func TestSharedInboxDenied(t *testing.T) {
 			return nil
 		})
 		log.awaitLine(t, want...)
+		cancel()
+		if err := <-failed; !containsAll(fmt.Sprint(err), want...) {
+			t.Errorf("Start = %v, want an error with %q", err, want)
+		}
 	})
 }
 
