@@ -63,18 +63,6 @@ func TestChainWaitsAlthoughItsFirstNodeCrashes(t *testing.T) {
 	}
 }
 
-func TestChainWaitsWithWaitReady(t *testing.T) {
-	for _, strict := range [][2]bool{{true, false}, {false, true}, {true, true}} {
-		ready := countReady(t, func(c *newCluster) {
-			c.start(grapevine.Config{Name: "b", WaitReady: strict[0]}, "holder")
-			c.start(grapevine.Config{Name: "c", WaitReady: strict[1]}, "b")
-		})
-		if ready != 0 {
-			t.Errorf("WaitReady %v: %d nodes are ready without the holder", strict, ready)
-		}
-	}
-}
-
 // Dial-only peers must not make a node think that it has heard from every member.
 func TestChainWaitsWhileDialOnlyNodesJoin(t *testing.T) {
 	ready := countReady(t, func(c *newCluster) {

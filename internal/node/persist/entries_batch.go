@@ -112,11 +112,11 @@ func (b *batch) store(ctx context.Context) error {
 	if !b.writes() {
 		return nil
 	}
-	if err := b.markUnready(ctx); err != nil {
-		return err
-	}
 	if b.isRewrite {
 		return b.rewrite(ctx)
+	}
+	if err := b.markUnready(ctx); err != nil {
+		return err
 	}
 	err := b.s.db().Write(ctx, b.s.cfg.Jobs.Now(), b.storedCluster(), b.collected, b.recs, false)
 	if err == nil {
@@ -136,6 +136,12 @@ func (b *batch) storedCluster() string {
 // appends the missing entries instead.
 func (b *batch) rewrite(ctx context.Context) error {
 	s, db := b.s, b.s.db()
+	if s.readyState == marked {
+		s.readyState = maybeMarked // a Store that has lost entries may have lost the mark too
+	}
+	if err := b.markUnready(ctx); err != nil {
+		return err
+	}
 	all := b.allStored(b.others)
 	err := db.Write(ctx, s.cfg.Jobs.Now(), b.storedCluster(), b.collected, sortedByKey(all), true)
 	s.outcome.isRewritten = err == nil

@@ -508,3 +508,20 @@ func TestReadyNodeRemovesMarkOfInterruptedRun(t *testing.T) {
 		h.want("WasReady", last.WasReady(), true)
 	})
 }
+
+// A store that has lost its entries may have lost the mark too.
+func TestRepairOfUnreadyNodeRestoresMark(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.start()
+		h.Incarnation.Persist(3)
+		h.write("k=1")
+		clear(h.values)
+		h.setClock(time.Hour)
+		h.pass(2 * checkpoint)
+		h.stop()
+		h.wantStored("k=1")
+		last, err := h.load()
+		h.want("error of Load", err, nil)
+		h.want("WasReady", last.WasReady(), false)
+	})
+}

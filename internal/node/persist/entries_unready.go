@@ -24,7 +24,7 @@ type readyState uint8
 
 const (
 	unmarked    readyState = iota // they are not, and the Store does not have unreadyKey
-	maybeMarked                   // they are not, and a Put of unreadyKey has failed
+	maybeMarked                   // they are not, and the Store may have unreadyKey
 	marked                        // they are not, and the Store has unreadyKey
 	storedReady                   // they are
 )
