@@ -73,7 +73,7 @@ func TestDeepCopyIsIndependent(t *testing.T) {
 	}
 	build := func() *outer {
 		return &outer{inner: inner{[]byte("a")}, byName: map[string][]*inner{"k": {{[]byte("b")}, nil}}, boxed: inner{[]byte("c")},
-			array: [1]*int{new(int)}, at: new(time.Time), amount: big.NewInt(7), empty: []int{}}
+			array: [1]*int{new(int)}, at: new(time.Time), amount: big.NewInt(7), empty: []int{}, missing: nil}
 	}
 	v := build()
 	got := deepCopy(v)
