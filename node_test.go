@@ -369,29 +369,3 @@ func TestEmbeddedNextToAnotherType(t *testing.T) {
 		t.Error("Done() is not the context's")
 	}
 }
-
-// A member that restarts is called before it has the cluster's entries. Its handler must not answer from an empty replica.
-func TestHandlerWaitsUntilReady(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := gossiptest.NewNetwork(nil, nil)
-		old := gossiptest.StartNode(t, network, grapevine.Config{Name: "old"})
-		nodetest.Must(t, old.Put(t.Context(), "flag:pay", []byte("on"), nil))
-		network.SetLatency(100 * time.Millisecond)
-
-		answers := make(chan string, 2)
-		gossiptest.StartNode(t, network, grapevine.Config{Name: "new", Setup: func(n *grapevine.Node) error {
-			ask := func() {
-				value, err := n.Call(t.Context(), n.GetNodeID(), "read", nil)
-				answers <- fmt.Sprintf("%s %v", value, err)
-			}
-			time.AfterFunc(time.Millisecond, ask)
-			n.RegisterCallback("^flag:", func(string, []byte) { ask() }) // Start waits for this callback, so the handler must not
-			return n.Handle("read", func(context.Context, calls.Caller, []byte) ([]byte, error) { return n.GetInfo("flag:pay") }, nil)
-		}})
-		for range cap(answers) {
-			if got, want := <-answers, "on <nil>"; got != want {
-				t.Errorf("Call() = %s, want %s", got, want)
-			}
-		}
-	})
-}

@@ -130,7 +130,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	}, nil); err != nil {
 		return err
 	}
-	n.Gossip, n.isManual = g, isManual
+	n.Gossip = g
 	if !c.WaitReady {
 		hook.Of(g).ExcuseSeeds()
 	}
