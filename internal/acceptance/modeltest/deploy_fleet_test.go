@@ -2,6 +2,7 @@ package modeltest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -410,6 +411,12 @@ func (f *fleet) surge(s *slot, m move, limits gossip.Limits) (ok bool) {
 	return ok
 }
 
+// isBehindFullPod reports whether p blames a limit for not being ready, and another pod has indeed dropped entries.
+func (f *fleet) isBehindFullPod(p *pod) bool {
+	isFull := func(q *pod) bool { return q != p && q.isServing() && q.node.Status().Incomplete }
+	return errors.Is(p.node.CheckReady(), gossip.ErrLimit) && slices.ContainsFunc(f.pods, isFull)
+}
+
 // awaitReady waits until the slot's pod passes the readiness check. It returns false if the pod rightly does not.
 func (f *fleet) awaitReady(s *slot) bool {
 	f.until(func() bool {
@@ -422,6 +429,10 @@ func (f *fleet) awaitReady(s *slot) bool {
 		}
 		if f.now() > max(p.networkAt, f.faultsEnd)+stallTime {
 			f.deleteUnobtainable(p)
+		}
+		if f.isOverdue(p.networkAt) && p.ready == 0 && !p.bootstrapped && f.isBehindFullPod(p) {
+			f.logf("%v is bootstrapped, because it lacks entries that full pods have dropped", p)
+			p.bootstrapped, p.networkAt = p.node.Bootstrap() == nil, f.now()
 		}
 		if f.isOverdue(p.networkAt) && p.ready == 0 {
 			f.violate(p, "unready: %v has room for the data, but does not pass the check: %v", p, p.node.CheckReady())
