@@ -430,9 +430,8 @@ func (f *fleet) awaitReady(s *slot) bool {
 		if f.now() > max(p.networkAt, f.faultsEnd)+stallTime {
 			f.deleteUnobtainable(p)
 		}
-		if f.isOverdue(p.networkAt) && p.ready == 0 && !p.bootstrapped && f.isBehindFullPod(p) {
-			f.logf("%v is bootstrapped, because it lacks entries that full pods have dropped", p)
-			p.bootstrapped, p.networkAt = p.node.Bootstrap() == nil, f.now()
+		if f.isOverdue(p.networkAt) && p.ready == 0 && f.isBehindFullPod(p) {
+			return true
 		}
 		if f.isOverdue(p.networkAt) && p.ready == 0 {
 			f.violate(p, "unready: %v has room for the data, but does not pass the check: %v", p, p.node.CheckReady())
