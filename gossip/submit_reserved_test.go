@@ -112,7 +112,7 @@ func TestDeletingEveryKeyKeepsBansAndEvents(t *testing.T) {
 	})
 }
 
-// A node of release 13 accepts such data, and a permanent sentinel would hide partitions for good.
+// A peer may send such data, and a permanent sentinel would hide partitions for good.
 func TestOtherDataUnderReservedKeyCanBeDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))

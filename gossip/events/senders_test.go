@@ -260,7 +260,7 @@ func TestPublishFailsWithoutAHead(t *testing.T) {
 		publish(s, g, topic, 1, 1)
 		deleteHead := func() {
 			for key := range g.Infos("~event:numbers:@") {
-				nodetest.Forge(s, g, key, "", time.Millisecond) // only a node of release 13 can delete it
+				nodetest.Forge(s, g, key, "", time.Millisecond) // Delete would refuse the key
 			}
 			s.RunFor(2 * time.Millisecond)
 			fill(s, g, "bulk", nil)

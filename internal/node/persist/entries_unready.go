@@ -16,7 +16,7 @@ import (
 //
 // A node that has restored a ready state need not wait for its seeds, but a node that has stopped before it was ever ready may
 // have stored only a part of the entries. The key marks the exception, so that a node that is ready before its first write of
-// entries never needs it, and the store of release 13 counts as ready.
+// entries never needs it, and a store without the key counts as ready.
 const unreadyKey = "gossip.unready"
 
 // A readyState says whether the entries in the Store are those of a node that has been ready.
