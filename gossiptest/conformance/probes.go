@@ -130,6 +130,13 @@ func (s *probeStore) Delete(ctx context.Context, key string) error {
 	return s.Memory.Delete(ctx, key)
 }
 
+func (s *probeStore) List(ctx context.Context, prefix string) ([]string, error) {
+	if err := s.failure(); err != nil {
+		return nil, err
+	}
+	return s.Memory.List(ctx, prefix)
+}
+
 func (s *probeStore) failure() error {
 	if s.isDown.Load() {
 		return errOutage

@@ -104,3 +104,8 @@ func (s countedStore) Delete(ctx context.Context, key string) error {
 	defer s.progress.note()
 	return s.Store.Delete(ctx, key)
 }
+
+func (s countedStore) List(ctx context.Context, prefix string) ([]string, error) {
+	defer s.progress.note()
+	return s.Store.List(ctx, prefix)
+}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -42,6 +44,20 @@ func (d *baseDisk) remove(key string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.values, key)
+}
+
+// keys returns the keys that match, sorted.
+func (d *baseDisk) keys(matches func(key string) bool) []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var keys []string
+	for key := range d.values {
+		if matches(key) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys
 }
 
 // image returns a disk with the current contents of d.
@@ -96,13 +112,24 @@ func (s baseStore) Delete(ctx context.Context, key string) error {
 	return nil
 }
 
+func (s baseStore) List(ctx context.Context, prefix string) ([]string, error) {
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("list: %w", ctx.Err())
+	}
+	if s.disk.isDown.Load() {
+		return nil, errDown
+	}
+	return s.disk.keys(func(key string) bool { return strings.HasPrefix(key, prefix) }), nil
+}
+
 // brokenStore is a base store with some methods replaced.
 type brokenStore struct {
 	baseStore
-	get func(ctx context.Context, key string) ([]byte, error)
-	put func(ctx context.Context, key string, value []byte) error
-	del func(ctx context.Context, key string) error
-	end func() // called before the store is closed, but not before it crashes
+	get  func(ctx context.Context, key string) ([]byte, error)
+	put  func(ctx context.Context, key string, value []byte) error
+	del  func(ctx context.Context, key string) error
+	list func(ctx context.Context, prefix string) ([]string, error)
+	end  func() // called before the store is closed, but not before it crashes
 }
 
 func (s brokenStore) Get(ctx context.Context, key string) ([]byte, error) {
@@ -126,6 +153,13 @@ func (s brokenStore) Delete(ctx context.Context, key string) error {
 	return s.baseStore.Delete(ctx, key)
 }
 
+func (s brokenStore) List(ctx context.Context, prefix string) ([]string, error) {
+	if s.list != nil {
+		return s.list(ctx, prefix)
+	}
+	return s.baseStore.List(ctx, prefix)
+}
+
 // breakStore returns a store on a disk that is broken in some way.
 type breakStore func(d *baseDisk) brokenStore
 
@@ -143,6 +177,12 @@ func withStore(s baseStore, wait func(context.Context) error) brokenStore {
 			return errors.Join(wait(ctx), s.Put(ctx, key, value))
 		},
 		del: func(ctx context.Context, key string) error { return errors.Join(wait(ctx), s.Delete(ctx, key)) },
+		list: func(ctx context.Context, prefix string) ([]string, error) {
+			if err := wait(ctx); err != nil {
+				return nil, err
+			}
+			return s.List(ctx, prefix)
+		},
 	}
 }
 

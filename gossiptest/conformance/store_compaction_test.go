@@ -87,6 +87,19 @@ func (j *journal) Put(_ context.Context, key string, value []byte) error {
 
 func (j *journal) Delete(_ context.Context, key string) error { return j.write(key, nil) }
 
+func (j *journal) List(_ context.Context, prefix string) ([]string, error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	var keys []string
+	for key := range j.values {
+		if strings.HasPrefix(key, prefix) {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys, nil
+}
+
 func (j *journal) write(key string, value []byte) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -35,6 +35,10 @@ func (s pagedStore) Get(_ context.Context, key string) ([]byte, error) {
 
 func (s pagedStore) Delete(context.Context, string) error { return errors.ErrUnsupported }
 
+func (s pagedStore) List(context.Context, string) ([]string, error) {
+	return nil, errors.ErrUnsupported
+}
+
 func (s pagedStore) Put(ctx context.Context, key string, value []byte) error {
 	if len(value) <= 64<<10 {
 		s.small.Lock()

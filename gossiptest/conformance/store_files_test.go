@@ -2,13 +2,14 @@ package conformance_test
 
 import (
 	"context"
-	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"sync"
 	"testing"
 
@@ -28,7 +29,7 @@ var _ storage.Store = (*fileStore)(nil)
 
 // path returns the name of a key's file.
 func (s *fileStore) path(key string) string {
-	return filepath.Join(s.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(key))))
+	return filepath.Join(s.dir, fmt.Sprintf("k%x", key))
 }
 
 func (s *fileStore) Get(ctx context.Context, key string) ([]byte, error) {
@@ -104,6 +105,25 @@ func (s *fileStore) Delete(ctx context.Context, key string) error {
 		return fmt.Errorf("delete %q: %w", key, err)
 	}
 	return s.sync()
+}
+
+func (s *fileStore) List(ctx context.Context, prefix string) ([]string, error) {
+	if ctx.Err() != nil {
+		return nil, fmt.Errorf("list %q: %w", prefix, ctx.Err())
+	}
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	files, err := os.ReadDir(s.dir)
+	if err != nil {
+		return nil, fmt.Errorf("list %q: %w", prefix, err)
+	}
+	var keys []string
+	for _, f := range files {
+		if key, err := hex.DecodeString(f.Name()[1:]); err == nil && strings.HasPrefix(string(key), prefix) {
+			keys = append(keys, string(key))
+		}
+	}
+	return keys, nil
 }
 
 func TestFileStore(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -68,6 +69,14 @@ func (db *database) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	default:
+		if query.Has("prefix") {
+			for k := range db.values {
+				if k[0] == name && strings.HasPrefix(k[1], query.Get("prefix")) {
+					fmt.Fprintf(w, "%q\n", k[1])
+				}
+			}
+			return
+		}
 		value, ok := db.values[[2]string{name, key}]
 		if !ok {
 			w.WriteHeader(http.StatusNotFound)
@@ -153,6 +162,20 @@ func (s *clientStore) Delete(ctx context.Context, key string) error {
 		return err
 	}
 	return s.write(ctx, http.MethodDelete, url.Values{"name": {s.name}, "key": {key}}, nil)
+}
+
+func (s *clientStore) List(ctx context.Context, prefix string) ([]string, error) {
+	_, reply, err := s.do(ctx, http.MethodGet, url.Values{"name": {s.name}, "prefix": {prefix}}, nil)
+	if err != nil {
+		return nil, err
+	}
+	var keys []string
+	for line := range strings.Lines(string(reply)) {
+		if key, err := strconv.Unquote(strings.TrimSpace(line)); err == nil {
+			keys = append(keys, key)
+		}
+	}
+	return keys, nil
 }
 
 func (s *clientStore) write(ctx context.Context, method string, query url.Values, value []byte) error {

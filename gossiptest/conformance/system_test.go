@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -309,6 +310,21 @@ func (s logStore) Put(_ context.Context, key string, value []byte) error {
 
 func (s logStore) Delete(_ context.Context, key string) error {
 	return s.append(logRecord{Key: key, Deleted: true})
+}
+
+func (s logStore) List(_ context.Context, prefix string) ([]string, error) {
+	data, _ := os.ReadFile(string(s))
+	keys := map[string]bool{}
+	for line := range strings.Lines(string(data)) {
+		var r logRecord
+		if json.Unmarshal([]byte(line), &r) == nil && strings.HasPrefix(r.Key, prefix) {
+			keys[r.Key] = true
+			if r.Deleted {
+				delete(keys, r.Key)
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(keys)), nil
 }
 
 func (s logStore) append(r logRecord) error {

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/storage"
@@ -57,15 +57,37 @@ const (
 	currentFormat = 1
 )
 
-// plainKey matches the keys that are safe to use in a file name on every operating system. They are short, have no
-// uppercase letters, because some file systems ignore case, and do not end in a dot, which Windows drops.
-var plainKey = regexp.MustCompile(`^[a-z0-9._-]{0,99}[a-z0-9]$`)
+// The name of a key's file begins with one of these prefixes.
+const (
+	plainPrefix  = "key-" // also avoids names that Windows reserves, such as "con"
+	hashedPrefix = "sha256-"
+)
+
+// isPlain reports whether key is safe to use in a file name on every operating system. Such a key is short, has no
+// uppercase letters, because some file systems ignore case, and does not end in a dot, which Windows drops.
+func isPlain(key string) bool {
+	for i := range len(key) {
+		c := key[i]
+		isAlphanumeric := 'a' <= c && c <= 'z' || '0' <= c && c <= '9'
+		isSeparator := c == '.' || c == '_' || c == '-'
+		if !isAlphanumeric && (!isSeparator || i == len(key)-1) {
+			return false
+		}
+	}
+	return key != "" && len(key) <= 100
+}
 
 func fileName(key string) string {
-	if plainKey.MatchString(key) {
-		return "key-" + key // the prefix also avoids names that Windows reserves, such as "con"
+	if isPlain(key) {
+		return plainPrefix + key
 	}
-	return fmt.Sprintf("sha256-%x", sha256.Sum256([]byte(key)))
+	return fmt.Sprintf("%s%x", hashedPrefix, sha256.Sum256([]byte(key)))
+}
+
+// isHashedName reports whether fileName can return name for a key that is not plain.
+func isHashedName(name string) bool {
+	hash, ok := strings.CutPrefix(name, hashedPrefix)
+	return ok && len(hash) == 2*sha256.Size && strings.Trim(hash, "0123456789abcdef") == ""
 }
 
 // head returns the complete header line for a file that stores value under key.

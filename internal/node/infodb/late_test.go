@@ -38,6 +38,17 @@ func (s *lateStore) Get(_ context.Context, key string) ([]byte, error) {
 
 func (s *lateStore) Delete(ctx context.Context, key string) error { return s.Put(ctx, key, nil) }
 
+func (s *lateStore) List(_ context.Context, prefix string) ([]string, error) {
+	var keys []string
+	for key, value := range s.values {
+		if strings.HasPrefix(key, prefix) && value != nil {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys, nil
+}
+
 func (s *lateStore) Put(_ context.Context, key string, value []byte) error {
 	w := lateWrite{key, slices.Clone(value)}
 	if s.rand.IntN(4) == 0 {

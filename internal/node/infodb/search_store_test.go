@@ -221,6 +221,17 @@ func (s *faultyStore) Delete(_ context.Context, key string) error {
 	return err
 }
 
+func (s *faultyStore) List(_ context.Context, prefix string) ([]string, error) {
+	var keys []string
+	for key, c := range s.cells {
+		if strings.HasPrefix(key, prefix) && c.value != "" {
+			keys = append(keys, key)
+		}
+	}
+	slices.Sort(keys)
+	return keys, nil
+}
+
 func (s *faultyStore) write(op, key, value, fault string) error {
 	s.calls.writes++
 	if fault == "" {
