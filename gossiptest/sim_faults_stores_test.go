@@ -1,6 +1,7 @@
 package gossiptest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,13 +25,13 @@ var storeFaults = []struct {
 	{
 		kinds: []fault.Kind{fault.StoreError},
 		script: `10 put a old; 10 get a old
-			21 put a new error; 22 get a error; 23 delete a error
-			41 get a old; 42 put a new; 43 get a new; 44 delete a; 45 get a none`,
+			21 put a new error; 22 get a error; 23 delete a error; 24 list a error
+			41 get a old; 41 list a; 42 put a new; 43 get a new; 44 delete a; 45 get a none`,
 	},
 	{
 		kinds: []fault.Kind{fault.StoreSlow}, amount: 0.25,
 		script: `10 put a old; 10 get a old
-			21 put a new slow; 25 get a new slow; 30 delete a slow; 35 get a none slow
+			21 put a new slow; 25 get a new slow; 30 delete a slow; 35 get a none slow; 38 list - slow
 			41 put a old; 41 get a old`,
 	},
 	{ // calls after the fault overtake those that began during it
@@ -56,8 +57,8 @@ var storeFaults = []struct {
 	{
 		kinds: []fault.Kind{fault.StoreLost},
 		script: `10 put a old; 10 put c old
-			21 put a new; 22 put b new; 23 delete c; 24 get a new; 24 get b new; 24 get c none
-			25 crash; 31 get a old; 31 get b none; 31 get c old
+			21 put a new; 22 put b new; 23 delete c; 24 get a new; 24 get b new; 24 get c none; 24 list a,b
+			25 crash; 31 list a,c; 31 get a old; 31 get b none; 31 get c old
 			32 put a new; 41 put b new; 42 crash; 45 get a new; 45 get b new; 45 get c old`,
 	},
 }
@@ -115,6 +116,11 @@ func storeStep(s *Sim, c *Cluster[appFunc], words []string, slow float64) {
 		var v []byte
 		if v, err = store.Get(ctx, words[2]); err == nil && string(v) != words[3] {
 			s.Errorf("%s: %q", line, v)
+		}
+	case "list": // all keys; "-" stands for none
+		var keys []string
+		if keys, err = store.List(ctx, ""); err == nil && cmp.Or(strings.Join(keys, ","), "-") != words[2] {
+			s.Errorf("%s: %q", line, keys)
 		}
 	case "crash":
 		c.Crash(0)

@@ -77,11 +77,13 @@ func TestMemoryContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := s.Get(ctx, "key")
+	_, listErr := s.List(ctx, "")
 	for _, c := range []struct {
 		name string
 		err  error
 	}{
 		{name: "Get", err: err},
+		{name: "List", err: listErr},
 		{name: "Put", err: s.Put(ctx, "key", []byte("new"))},
 		{name: "Delete", err: s.Delete(ctx, "key")},
 	} {

@@ -192,12 +192,20 @@ func TestHealth(t *testing.T) {
 	})
 }
 
-// TestNothingIsStored checks that nothing is written to disk except the node's own startup record. It uses a mock
-// Store, which fails the test on any unexpected call.
+// TestNothingIsStored checks that no flag is written to disk. It uses a mock Store, which fails the test on any unexpected
+// call. A node reads back its own startup records, so the mock passes the calls to a real store.
 func TestNothingIsStored(t *testing.T) {
+	var disk storage.Memory
+	ofNode := gossipmock.KeyMatches("^gossip\\.")
 	store := gossipmock.NewMockStore(gossipmock.NewController(t))
-	store.EXPECT().Get(gomock.Any(), gossipmock.KeyMatches("^gossip\\.")).Return(nil, storage.ErrNotFound).AnyTimes()
-	store.EXPECT().Put(gomock.Any(), gossipmock.KeyMatches("^gossip\\."), gomock.Any()).Return(nil)
+	store.EXPECT().Get(gomock.Any(), ofNode).DoAndReturn(disk.Get).AnyTimes()
+	store.EXPECT().List(gomock.Any(), ofNode).DoAndReturn(disk.List).AnyTimes()
+	store.EXPECT().Put(gomock.Any(), ofNode, gomock.Any()).DoAndReturn(func(ctx context.Context, key string, value []byte) error {
+		if strings.Contains(string(value), "dark") {
+			t.Errorf("the value of %s contains the flag", key)
+		}
+		return disk.Put(ctx, key, value)
+	}).MinTimes(1)
 	s, n := start(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }})
 	if err := s.Set("dark", flags.Flag{On: true}); err != nil {
 		t.Fatal(err)

@@ -194,7 +194,7 @@ var agingStores = []brokenStoreKind{
 		var puts atomic.Int32
 		return putting(func(ctx context.Context, s baseStore, key string, value []byte) error {
 			if puts.Add(1)%1000 == 0 {
-				d.remove("gossip.infos.7")
+				d.remove("gossip.test.13")
 			}
 			return s.Put(ctx, key, value)
 		})(d)

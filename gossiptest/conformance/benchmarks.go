@@ -92,8 +92,8 @@ func repeat(n int, f func() error) error {
 	return nil
 }
 
-// BenchmarkStore measures Put and Get with several value sizes, and then Put, Get and Delete from GOMAXPROCS
-// goroutines in parallel. It leaves some keys in the store.
+// BenchmarkStore measures Put and Get with several value sizes, List with 100 keys, and then Put, Get and Delete from
+// GOMAXPROCS goroutines in parallel. It leaves some keys in the store.
 func BenchmarkStore(b *testing.B, s storage.Store) {
 	for _, size := range []int{8, 4 << 10} {
 		value := testFrame(0, size)
@@ -104,6 +104,12 @@ func BenchmarkStore(b *testing.B, s storage.Store) {
 		}
 		measure(b, fmt.Sprintf("get/bytes=%d", size), size, func() error { _, err := s.Get(b.Context(), "key"); return err })
 	}
+	for i := range 100 {
+		if err := s.Put(b.Context(), nodeKey(i), nil); err != nil {
+			b.Fatal(err)
+		}
+	}
+	measure(b, "list/keys=100", 0, func() error { _, err := s.List(b.Context(), "gossip."); return err })
 	b.Run("put-get-delete/parallel", func(b *testing.B) {
 		value := testFrame(0, 8)
 		b.ReportAllocs()

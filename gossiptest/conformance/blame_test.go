@@ -110,15 +110,15 @@ func TestContextEndsQuotesItsRule(t *testing.T) {
 		rule        string
 	}{
 		{"Put", "hides the error", hide, "If ctx interrupted the call"},
-		{"Put", "does nothing", skip, "A Get that starts after a Put"},
-		{"Put", "loses the value", lose, "An error: key holds either"},
+		{"Put", "does nothing", skip, "A call that starts after a Put"},
+		{"Put", "loses the value", lose, "Put and Delete must be atomic"},
 		{"Put", "stays disconnected", func(ctx context.Context, d *baseDisk) error { d.isDown.Store(true); return ctx.Err() }, "A failure must not outlast"},
 		{"Get", "hides the error", hide, "If ctx interrupted the call"},
 		{"Get", "returns another value", skip, "A value must stay"},
 		{"Get", "loses the value", func(_ context.Context, d *baseDisk) error { d.remove("key"); return storage.ErrNotFound }, "A value must stay"},
 		{"Delete", "hides the error", hide, "If ctx interrupted the call"},
-		{"Delete", "does nothing", skip, "nil: key is not in the store"},
-		{"Delete", "empties the value", func(ctx context.Context, d *baseDisk) error { d.write("passing", nil); return ctx.Err() }, "An error: key either"},
+		{"Delete", "does nothing", skip, "Delete removes key"},
+		{"Delete", "empties the value", func(ctx context.Context, d *baseDisk) error { d.write("passing", nil); return ctx.Err() }, "Put and Delete must be atomic"},
 	} {
 		t.Run(tt.method+" "+tt.how, func(t *testing.T) {
 			h := baseStores(afterCancellation(tt.method, tt.harm))
@@ -148,7 +148,7 @@ func TestSharedCancellationQuotesItsRule(t *testing.T) {
 }
 
 func TestTornWriteQuotesItsRule(t *testing.T) {
-	wantRule(t, runLogStore(t, "torn-write"), "the value is durable", "../../storage/storage.go")
+	wantRule(t, runLogStore(t, "torn-write"), "If Put returns nil", "../../storage/storage.go")
 }
 
 // A headerless transport reports the limit of its network, and leaves no room for a header of its own.

@@ -204,6 +204,10 @@ func tryStoreCapabilities(ctx context.Context, tr *storeTrial) {
 		tr.fatalf("Put has succeeded, although it has failed in the wrapped store")
 	}
 
+	if _, err := wrap(&probeStore{err: errors.New("disk failure")}).List(ctx, ""); err == nil {
+		tr.fatalf("List has succeeded, although it has failed in the wrapped store")
+	}
+
 	// A second wrapper has nothing cached. Its Get reads the old value, and returns only after the Put has had its chance.
 	probe := new(probeStore)
 	tr.must(putValue(ctx, wrap(probe), "key", []byte("old")))

@@ -176,6 +176,7 @@ func flattening(r resolver.Resolver) resolver.Resolver {
 func cachingLate(s storage.Store) storage.Store {
 	var cache sync.Map
 	return &gossipfake.Store{
+		ListFunc: s.List,
 		GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 			if value, ok := cache.Load(key); ok {
 				return value.([]byte), nil
@@ -203,6 +204,13 @@ func hidingErrors(s storage.Store) storage.Store {
 	}}
 }
 
+func hidingListErrors(s storage.Store) storage.Store {
+	return &gossipfake.Store{Base: s, ListFunc: func(ctx context.Context, prefix string) ([]string, error) {
+		keys, _ := s.List(ctx, prefix)
+		return keys, nil
+	}}
+}
+
 func TestLossesAreReported(t *testing.T) {
 	anonymous := func(l transport.Link) transport.Link { return anonymousLink{l} }
 	for _, tt := range []struct {
@@ -218,6 +226,7 @@ func TestLossesAreReported(t *testing.T) {
 		{wrapperCase(t, retrying), []string{"wraps context.Canceled"}},
 		{resolverCase(t, flattening), []string{"lost LookupError", "lost Addr.ServerName"}},
 		{storeCase(t, cachingLate), []string{"overlapped a slow Get"}},
+		{storeCase(t, hidingListErrors), []string{"List has succeeded"}},
 		{storeCase(t, hidingErrors), []string{"has turned ErrDamaged into"}},
 	} {
 		for _, want := range tt.want {

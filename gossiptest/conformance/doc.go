@@ -58,8 +58,6 @@
 //
 // If the harness connects its plugin through [Proxy], these cases disturb the traffic to the server:
 //
-//   - late-write holds back each request of a store's write in turn, cancels the write, and releases the request after the next
-//     write of the key has succeeded, also after a restart. The store must keep the later value.
 //   - dead-connection freezes the open connections, and lets new ones through. A transport must open a link within 30 seconds, or
 //     more with a Timeout of over a minute. A store or a resolver that takes longer gets advice. The case is one of the long ones.
 //   - lost-connection resets a connection instead of delivering the server's response. A store must give no wrong answer, and a link

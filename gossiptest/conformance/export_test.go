@@ -28,7 +28,7 @@ func ResolverGaps(t *testing.T, h ResolverHarness, names ...string) (list string
 
 // CrashDuringCompaction runs only that part of the crash-during-put case, and returns the list of what it has not checked.
 func CrashDuringCompaction(t *testing.T, h StoreHarness) (list string, err error) {
-	c := StoreCase{"crash-during-put", crashRule, func(ctx context.Context, tr *storeTrial) { tr.crashDuringCompaction(ctx) }}
+	c := StoreCase{"crash-during-put", atomicRule, func(ctx context.Context, tr *storeTrial) { tr.crashDuringCompaction(ctx) }}
 	return listOf(c.outcome(t, h))
 }
 

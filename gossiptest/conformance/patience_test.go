@@ -244,6 +244,10 @@ func guarded(s storage.Store, guard func(ctx context.Context, call func() error)
 		DeleteFunc: func(ctx context.Context, key string) error {
 			return guard(ctx, func() error { return s.Delete(ctx, key) })
 		},
+		ListFunc: func(ctx context.Context, prefix string) (keys []string, err error) {
+			err = guard(ctx, func() (err error) { keys, err = s.List(ctx, prefix); return err })
+			return keys, err
+		},
 	}
 }
 
@@ -318,7 +322,7 @@ func TestRestartFindsForgottenScript(t *testing.T) {
 
 // TestRestartFindsForgottenStatement uses stores that prepare the statement of one method at its first call.
 func TestRestartFindsForgottenStatement(t *testing.T) {
-	for _, method := range []string{"Get", "Delete"} {
+	for _, method := range []string{"Get", "Delete", "List"} {
 		base := baseStores(nil)
 		h := conformance.StoreHarness{Open: base.Open, Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {
 			s, setFailing := base.Flaky(t, dir)
@@ -330,9 +334,12 @@ func TestRestartFindsForgottenStatement(t *testing.T) {
 				isPrepared.CompareAndSwap(false, !isDown.Load())
 				return call()
 			})
-			mixed := &gossipfake.Store{GetFunc: lazy.Get, PutFunc: s.Put, DeleteFunc: s.Delete}
-			if method == "Delete" {
+			mixed := &gossipfake.Store{GetFunc: lazy.Get, PutFunc: s.Put, DeleteFunc: s.Delete, ListFunc: s.List}
+			switch method {
+			case "Delete":
 				mixed.GetFunc, mixed.DeleteFunc = s.Get, lazy.Delete
+			case "List":
+				mixed.GetFunc, mixed.ListFunc = s.Get, lazy.List
 			}
 			return mixed, func(isFailing bool) {
 				setFailing(isFailing)

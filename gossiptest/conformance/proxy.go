@@ -93,9 +93,8 @@ const (
 
 // A proxy stands for the network in front of a transport or a server.
 type proxy struct {
-	addr   transport.Addr // for a transport, its address with another port or path
-	front  string         // for a server, the result of Proxy
-	linger time.Duration  // how long the end of a connection takes to reach its other side
+	addr  transport.Addr // for a transport, its address with another port or path
+	front string         // for a server, the result of Proxy
 
 	target   atomic.Pointer[listener]    // nil makes the proxy close each new connection
 	forward  atomic.Pointer[forwardFunc] // nil passes data on unchanged
@@ -177,7 +176,6 @@ func (p *proxy) copy(dst, src net.Conn, record bool, isFrozen func() bool) {
 		n, err := src.Read(buf)
 		if err != nil {
 			if !isFrozen() {
-				time.Sleep(p.linger)
 				dst.Close()
 				src.Close()
 			}

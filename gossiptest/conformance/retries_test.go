@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http/httptrace"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -261,4 +262,14 @@ func TestReadinessIsListedAsUnchecked(t *testing.T) {
 	if want := "instances that are not ready"; err != nil || !strings.Contains(list, want) {
 		t.Errorf("the case returned %v, and its list has no %q:\n%s", err, want, list)
 	}
+}
+
+func storeAdvice(t *testing.T, name string, h conformance.StoreHarness) (advice string, err error) {
+	cases := conformance.StoreCases(h)
+	c := cases[slices.IndexFunc(cases, func(c conformance.StoreCase) bool { return c.Name == name })]
+	err = inBubble(t, func(t *testing.T) (err error) {
+		advice, err = c.Advice(t, h)
+		return err
+	})
+	return advice, err
 }

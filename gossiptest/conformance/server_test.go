@@ -55,13 +55,13 @@ func TestProxyRejectsOtherAddresses(t *testing.T) {
 }
 
 func TestProxyWithTheWrongT(t *testing.T) {
-	h := clientDesign{isPlain: true, route: func(_ *testing.T, addr string) string { return conformance.Proxy(t, addr) }}.harness(t)
+	h := clientDesign{route: func(_ *testing.T, addr string) string { return conformance.Proxy(t, addr) }}.harness(t)
 	t.Run("case", func(t *testing.T) {
-		wantRule(t, runStoreCase(t, "late-write", h), "Call Proxy in the harness's", "server.go")
+		wantRule(t, runStoreCase(t, "lost-connection", h), "Call Proxy in the harness's", "server.go")
 	})
 	t.Run("another plugin", func(t *testing.T) {
 		files := conformance.StoreHarness{Open: func(_ *testing.T, dir string) storage.Store { return logStore(dir + "/log") }}
-		if err := runStoreCase(t, "late-write", files); err != nil {
+		if err := runStoreCase(t, "lost-connection", files); err != nil {
 			t.Error(err)
 		}
 	})
@@ -75,7 +75,7 @@ func TestGapsWithoutProxy(t *testing.T) {
 		return addr
 	}
 	files := conformance.StoreHarness{Open: func(_ *testing.T, dir string) storage.Store { return logStore(dir + "/log") }}
-	const risk = "serious fault:\n  case: a canceled write"
+	const risk = "serious fault:\n  case: a connection that breaks"
 	for _, tt := range []struct {
 		how     string
 		harness func(*testing.T) conformance.StoreHarness
@@ -86,7 +86,7 @@ func TestGapsWithoutProxy(t *testing.T) {
 		{"uses the proxy only at first", clientDesign{route: ignoresResult}.harness, []string{risk, "the calls bypass"}},
 	} {
 		t.Run(tt.how, func(t *testing.T) {
-			report, err := reportStoreCase(t, "late-write", tt.harness(t))
+			report, err := reportStoreCase(t, "lost-connection", tt.harness(t))
 			for _, want := range tt.want {
 				if err != nil || !strings.Contains(report, want) {
 					t.Errorf("the case returned %v, and its report has no %q:\n%s", err, want, report)
@@ -301,9 +301,9 @@ func TestDeadConnections(t *testing.T) {
 				t.Errorf("the case returned %v, want an error with %q, and without the advice to ping", err, want)
 			}
 		})
-		for timeout, rule := range map[time.Duration]string{5 * time.Second: "", 0: "A failure must not outlast its cause"} {
-			run(fmt.Sprint("store/timeout=", timeout), func(t *testing.T) {
-				report, err := reportStoreCase(t, "dead-connection", clientDesign{timeout: timeout}.harness(t))
+		for keepsDead, rule := range map[bool]string{false: "", true: "A failure must not outlast its cause"} {
+			run(fmt.Sprint("store/keepsDead=", keepsDead), func(t *testing.T) {
+				report, err := reportStoreCase(t, "dead-connection", clientDesign{keepsDead: keepsDead}.harness(t))
 				wantAdvice(t, report, err, rule, storeContract)
 			})
 		}

@@ -135,13 +135,15 @@ func tryEndedContext(ctx context.Context, tr *storeTrial) {
 				wantContextError(ended, "Put of "+showKey(key), nil, tr.s.Put(ended, key, []byte("new"))),
 				wantContextError(ended, "Delete of "+showKey(key), nil, tr.s.Delete(ended, key)))
 		}
+		_, err := tr.s.List(ended, "")
+		tr.mustAfter("with a done context", wantContextError(ended, "List", nil, err))
 		tr.mustAfter("after calls with a done context",
 			wantValue(ctx, tr.s, "key", []byte("old")), wantMissing(ctx, tr.s, "other"))
 	}
 }
 
 // tryContextEnds cancels contexts while calls are in progress. Such a call may succeed or fail, but it must take
-// effect completely or not at all. A write that fails may do so until a later write of its key has succeeded.
+// effect completely or not at all. A write that fails may do so at any time.
 func tryContextEnds(ctx context.Context, tr *storeTrial) {
 	// cancelDuring calls f with a context that is canceled concurrently. It returns f's error, and what is wrong with it.
 	cancelDuring := func(call string, f func(ctx context.Context) ([]byte, error)) (err, wrong error) {
@@ -171,7 +173,7 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		if err == nil {
 			check(seesPutRule, "after a Put that succeeded while it was canceled", "key")
 		} else {
-			check(failedPutRule, "after a Put that was canceled", "key")
+			check(atomicRule, "after a Put that was canceled", "key")
 		}
 		tr.must(wrong)
 
@@ -195,7 +197,7 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		if err == nil {
 			check(deletedRule, "after a Delete that succeeded while it was canceled", "passing")
 		} else {
-			check(failedDeleteRule, "after a Delete that was canceled", "passing")
+			check(atomicRule, "after a Delete that was canceled", "passing")
 		}
 		tr.must(wrong)
 	}
@@ -204,9 +206,6 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 	keys := []string{"key", "passing"}
 	for _, key := range keys {
 		tr.insist(ctx, l, "after canceled writes", key, []byte("last"))
-	}
-	if !isShort() {
-		sleep(ctx, 5*tick) // lets a late write arrive
 	}
 	for _, key := range keys {
 		check(seesPutRule, what, key)
@@ -223,6 +222,10 @@ func tryWaiting(ctx context.Context, tr *storeTrial) {
 		{"Get", func(ctx context.Context) ([]byte, error) { return tr.s.Get(ctx, "key") }},
 		{"Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", []byte("value")) }},
 		{"Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "key") }},
+		{"List", func(ctx context.Context) ([]byte, error) {
+			_, err := tr.s.List(ctx, "")
+			return nil, err
+		}},
 	} {
 		ends, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -257,6 +260,10 @@ func tryFailing(ctx context.Context, tr *storeTrial) {
 		if tr.s.Delete(ctx, "key") == nil {
 			tr.cite(deletedRule)
 			tr.fatalf("a Delete returned nil, want an error")
+		}
+		if keys, err := tr.s.List(ctx, ""); err == nil {
+			tr.cite(listFailsRule)
+			tr.fatalf("a List returned %d keys and no error, want an error", len(keys))
 		}
 	}
 }
@@ -331,12 +338,13 @@ func tryKeysDiffer(ctx context.Context, tr *storeTrial) {
 	}
 }
 
-// tryLarge stores values of the maximum size that a node writes by default when gossip.Config.KeepInfos is set.
+// tryLarge stores a key and values of the maximum size that a node writes by default.
 func tryLarge(ctx context.Context, tr *storeTrial) {
+	key := strings.Repeat("k", 100)
 	for i := range 2 {
 		value := testFrame(i, largestValue)
-		tr.must(putValue(ctx, tr.s, "key", value))
-		tr.must(wantValue(ctx, tr.s, "key", value))
+		tr.must(putValue(ctx, tr.s, key, value))
+		tr.must(wantValue(ctx, tr.s, key, value))
 	}
 }
 
@@ -407,6 +415,14 @@ func tryReturnedBytes(ctx context.Context, tr *storeTrial) {
 	tr.must(err)
 	clear(held[:cap(held)])
 	tr.mustAfter("after the bytes returned by an earlier Get were changed", wantValue(ctx, tr.s, "two", two))
+
+	tr.must(putValue(ctx, tr.s, "one", one))
+	keys, err := listKeys(ctx, tr.s, "two")
+	tr.must(err)
+	tr.must(wantKeys(ctx, tr.s, "one", "one"))
+	tr.mustAfter("after a later List, the result of an earlier one has changed", sameKeys("two", keys, []string{"two"}))
+	clear(keys[:cap(keys)])
+	tr.mustAfter("after the result of an earlier List was changed", wantKeys(ctx, tr.s, "two", "two"))
 }
 
 // oneOf returns the value that s stores under key. It also returns an error if that value is not in the list

@@ -236,5 +236,5 @@ func (tr *storeTrial) resumeCompaction(ctx context.Context, c *compaction, size 
 	tr.cite(durableRule)
 	tr.verify(ctx, m, 1, what)
 	tr.verify(ctx, m, 0, what) // may be the first compaction of a store that compacts when it is closed
-	tr.cite(crashRule)
+	tr.cite(atomicRule)
 }

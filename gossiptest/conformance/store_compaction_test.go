@@ -249,5 +249,5 @@ func TestCaseCrashesCompaction(t *testing.T) {
 		t.Skip("crashes a store on disk many times, on Linux")
 	}
 	err := runStoreCase(t, "crash-during-put", journals(journalDesign{"garbage", "overwrites"}))
-	wantRule(t, err, "the value is durable", "../../storage/storage.go")
+	wantRule(t, err, "If Put returns nil", "../../storage/storage.go")
 }

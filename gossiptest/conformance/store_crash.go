@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -41,6 +42,12 @@ func (tr *storeTrial) checkFilled(ctx context.Context, prefix string, round int)
 		wantValue(ctx, tr.s, "large", testFrame(round, 5000+round)),
 		wantMissing(ctx, tr.s, "deleted"),
 		wantValue(ctx, tr.s, "deleted before", fmt.Append(nil, round)))
+
+	m := model{"deleted": nil}
+	for _, key := range slices.Concat(storeKeys, []string{"empty", "large", "deleted before"}) {
+		m[key] = []byte{} // only its presence matters
+	}
+	tr.settleList(ctx, outlastRule, tr.s, m.ledger(), prefix)
 }
 
 func tryReopen(ctx context.Context, tr *storeTrial) {
@@ -240,4 +247,12 @@ func trySecondProcess(ctx context.Context, tr *storeTrial) {
 		}
 	}
 	tr.must(wantMissing(ctx, tr.s, "gone"))
+	for i := range 4 {
+		key, writer, reader := fmt.Sprint("listed/", i), i%2, 1-i%2
+		what := fmt.Sprintf("in the %s process, after a write in the %s one", names[reader], names[writer])
+		tr.must(putValue(ctx, stores[writer], key, nil))
+		tr.mustAfter(what, wantKeys(ctx, stores[reader], "listed/", key))
+		tr.must(deleteKey(ctx, stores[writer], key))
+		tr.mustAfter(what, wantKeys(ctx, stores[reader], "listed/"))
+	}
 }

@@ -86,8 +86,10 @@ func (tr *storeTrial) restart(ctx context.Context, n int) string {
 func (tr *storeTrial) verify(ctx context.Context, m model, n int, circumstances string) {
 	tr.mustAfter(circumstances, m.checkAll(ctx, tr.s))
 	if how := tr.restart(ctx, n); how != "" {
-		tr.mustAfter(circumstances+how, m.checkAll(ctx, tr.s))
+		circumstances += how
+		tr.mustAfter(circumstances, m.checkAll(ctx, tr.s))
 	}
+	tr.settleList(ctx, outlastRule, tr.s, m.ledger(), circumstances)
 }
 
 // verifySettled is like verify for a store whose calls may still fail, for example once on each dead connection of a pool.
@@ -98,13 +100,8 @@ func (tr *storeTrial) verifySettled(ctx context.Context, m model, n int, circums
 	}
 }
 
-// nodeKey returns one of the keys that a node uses. All but the first few are those of numbered chunks.
-func nodeKey(i int) string {
-	if fixed := []string{"incarnation", "node", "peers", "infos", "infos.copy", "infos.place"}; i < len(fixed) {
-		return "gossip." + fixed[i]
-	}
-	return fmt.Sprint("gossip.infos.", i-6)
-}
+// nodeKey returns a key like those that a node uses. The keys differ in length, and some are prefixes of others.
+func nodeKey(i int) string { return fmt.Sprint("gossip.test.", i) }
 
 // tryHistory compares the store with a map through enough writes to make it compact, grow, evict and roll over.
 func tryHistory(ctx context.Context, tr *storeTrial) {
@@ -200,6 +197,8 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 	for ; n < 300 && hasTime(); n++ {
 		key := nodeKey(n % 3)
 		tr.must(m.write(ctx, tr.s, key, value(10)), m.check(ctx, tr.s, key), m.write(ctx, tr.s, key, nil), m.check(ctx, tr.s, key))
+		_, err := listKeys(ctx, tr.s, key)
+		tr.must(err)
 	}
 	checkLeaks(n, "calls of each method")
 }
@@ -219,9 +218,11 @@ func (tr *storeTrial) throughOutage(ctx context.Context, s storage.Store, what s
 	defer cancel()
 	end := begin()
 	got, err := s.Get(during, "kept")
+	wrongList, _ := m.ledger().list(during, s)
 	writes = slices.DeleteFunc(writes, func(write func(context.Context) error) bool { return write(during) == nil })
 	end()
 	tr.under(unknownRule, func() { tr.must(checkDuringOutage(what, got, err, m["kept"])) })
+	tr.mustFollow(listFailsRule, "during "+what, wrongList)
 	for _, write := range writes {
 		tr.mustRepeat(ctx, "after "+what, write)
 	}

@@ -3,23 +3,8 @@ package conformance_test
 import (
 	"bytes"
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 	"testing"
-
-	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 )
-
-func storeAdvice(t *testing.T, name string, h conformance.StoreHarness) (advice string, err error) {
-	cases := conformance.StoreCases(h)
-	c := cases[slices.IndexFunc(cases, func(c conformance.StoreCase) bool { return c.Name == name })]
-	err = inBubble(t, func(t *testing.T) (err error) {
-		advice, err = c.Advice(t, h)
-		return err
-	})
-	return advice, err
-}
 
 // writingLate returns a store in which a canceled call of method takes effect after the next call of trigger for its key.
 func writingLate(method, trigger string) breakStore {
@@ -57,27 +42,16 @@ func writingLate(method, trigger string) breakStore {
 	}
 }
 
-func TestLateWrite(t *testing.T) {
+// TestLateWritesPass checks that a failed write may take effect even after a later one has succeeded.
+func TestLateWritesPass(t *testing.T) {
 	for _, method := range []string{"Put", "Delete"} {
-		correct, broken := baseStores(writingLate(method, "Get")), baseStores(writingLate(method, "Put"))
-		if _, err := storeAdvice(t, "context-ends", correct); err != nil {
-			t.Errorf("for a %s that takes effect after a Get, the case returned %v, want nil", method, err)
-		}
-		want := "late write: an earlier " + method
-		_, err := storeAdvice(t, "context-ends", broken)
-		if !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("the case returned %v, want an error with %q", err, want)
-		}
-		wantRule(t, err, "A Put or Delete that has returned an error", "../../storage/storage.go")
-		if testing.Short() {
-			continue
-		}
-
-		if advice, err := storeAdvice(t, "interrupted", correct); advice != "" || err != nil {
-			t.Errorf("for a %s that takes effect after a Get, the case returned %q, %v, want neither", method, advice, err)
-		}
-		if advice, err := storeAdvice(t, "interrupted", broken); !strings.Contains(advice, want) || err != nil {
-			t.Errorf("the case returned %q, %v, want only advice with %q", advice, err, want)
+		for _, trigger := range []string{"Get", "Put"} {
+			for _, name := range []string{"context-ends", "interrupted"} {
+				h := baseStores(writingLate(method, trigger))
+				if err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, name, h) }); err != nil {
+					t.Errorf("for a canceled %s that takes effect after the next %s: %v", method, trigger, err)
+				}
+			}
 		}
 	}
 }

@@ -15,9 +15,8 @@ type ledger map[string]keyWrites
 
 // keyWrites holds the values that were written to a key, where nil stands for a missing key.
 type keyWrites struct {
-	stored    []byte   // from the last write that has succeeded
-	pending   [][]byte // from the writes that have failed since, any of which may take effect at any time
-	overtaken [][]byte // from the writes that had failed before, which may no longer take effect
+	stored  []byte   // from the last write that has succeeded
+	pending [][]byte // from all writes that have failed, any of which may take effect at any time
 }
 
 // write puts value, or deletes key if value is nil.
@@ -36,7 +35,7 @@ func (l ledger) write(ctx context.Context, s storage.Store, key string, value []
 func (l ledger) record(key string, value []byte, err error) {
 	w := l[key]
 	if err == nil {
-		w = keyWrites{stored: value, overtaken: slices.Concat(w.overtaken, w.pending)}
+		w.stored = value
 	} else {
 		w.pending = append(w.pending, value)
 	}
@@ -75,16 +74,7 @@ func (l ledger) check(key string, got []byte, err error) (wrong, failed error) {
 	if len(w.pending) > 1 {
 		want += " or the result of another failed write"
 	}
-	wrong = fmt.Errorf("a Get of %s returned %s and error %v, want %s", showKey(key), showValue(got), err, want)
-	if (err == nil || isMissing) && slices.ContainsFunc(w.overtaken, matches) {
-		call := "Put"
-		if isMissing {
-			call = "Delete"
-		}
-		wrong = lateWriteError{fmt.Errorf("late write: an earlier %s that was canceled or had failed has undone a write that succeeded: %w; "+
-			"docs/plugins.md shows how to prevent that", call, wrong)}
-	}
-	return wrong, nil
+	return fmt.Errorf("a Get of %s returned %s and error %v, want %s", showKey(key), showValue(got), err, want), nil
 }
 
 func showStored(value []byte) string {

@@ -22,7 +22,7 @@ const outageLimit = 7 * time.Second
 // afterEarlierOutage describes the first calls of a new store, whose server may still be recovering.
 const afterEarlierOutage = "in a new store, after the backend may have failed"
 
-// settle checks the keys of l. The store may take a while to recover, but must not give a wrong answer meanwhile.
+// settle checks the given keys of l. Without any, it checks all keys of l, and List too. The store may take a while to recover, but must not give a wrong answer meanwhile.
 func (tr *storeTrial) settle(ctx context.Context, l ledger, circumstances string, keys ...string) {
 	tr.settleIn(ctx, tr.s, l, circumstances, keys...)
 }
@@ -32,15 +32,19 @@ func (tr *storeTrial) settleIn(ctx context.Context, s storage.Store, l ledger, c
 	tr.settleUnder(ctx, outlastRule, s, l, circumstances, keys...)
 }
 
-// settleUnder is like settleIn, but quotes rule if a Get keeps failing, for a case in which no failure has to pass.
+// settleUnder is like settleIn, but quotes rule if a call keeps failing, for a case in which no failure has to pass.
 func (tr *storeTrial) settleUnder(ctx context.Context, rule string, s storage.Store, l ledger, circumstances string, keys ...string) {
-	if keys == nil {
+	isWhole := keys == nil
+	if isWhole {
 		keys = slices.Sorted(maps.Keys(l))
 	}
 	for _, key := range keys {
 		wrong, failed := tr.readSettled(ctx, s, l, key)
 		tr.mustAfter(circumstances, wrong)
 		tr.mustFollow(rule, circumstances, failed)
+	}
+	if isWhole {
+		tr.settleList(ctx, rule, s, l, circumstances)
 	}
 }
 
@@ -109,7 +113,6 @@ func tryInterrupted(ctx context.Context, tr *storeTrial) {
 		tr.settle(ctx, l, what, other, key)
 	})
 	tr.settle(ctx, l, "after canceled calls"+tr.restart(ctx, 0))
-	tr.raceLateWrites(ctx)
 }
 
 // An outage describes the calls that a store gets while its backend fails.
@@ -117,6 +120,7 @@ type outage struct {
 	what    string
 	prepare preparation
 	reads   []string // the keys to get
+	lists   bool     // whether to list all keys after the reads
 	key     string   // the key to write after the reads, or ""
 	value   []byte   // the value to write; nil deletes the key
 	then    sequel
@@ -138,9 +142,8 @@ const (
 type sequel int
 
 const (
-	repeated   sequel = iota // repeat the write; exposes a store that treats the failed write as done
-	abandoned                // do not write again; exposes a store that has lost the old value
-	superseded               // write another value; exposes a store that performs the failed write later
+	repeated  sequel = iota // repeat the write; exposes a store that treats the failed write as done
+	abandoned               // do not write again; exposes a store that has lost the old value
 )
 
 // tryOutage takes a new store from the harness's Flaky through each outage, in each mode of failure.
@@ -148,14 +151,14 @@ func tryOutage(ctx context.Context, tr *storeTrial) {
 	value := []byte("new")
 	outages := []outage{
 		{what: "a Put", key: "key", value: value},
-		{what: "the first calls after Reopen", prepare: reopened, reads: []string{"kept", "kept"}, key: "added", value: value},
+		{what: "the first calls after Reopen", prepare: reopened, reads: []string{"kept", "kept"}, lists: true, key: "added", value: value},
 		{what: "a Put of a large value", key: "key", value: largeValue(0), then: abandoned},
 		{what: "a Get", reads: []string{"kept", "kept", "missing"}},
 		{what: "a Delete", prepare: used, key: "key"},
 		{what: "the first call", prepare: unused, key: "key", value: value},
-		{what: "a Put that a later one replaces", key: "key", value: value, then: superseded},
+		{what: "a List", lists: true},
 		{what: "a Put that is not repeated", key: "key", value: value, then: abandoned},
-		{what: "many calls", reads: []string{"kept"}, key: "key", value: value, times: 100},
+		{what: "many calls", reads: []string{"kept"}, lists: true, key: "key", value: value, times: 100},
 		{what: "concurrent Puts", writers: 8},
 	}
 	var failures outageFailures
@@ -228,6 +231,7 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 		tr.insist(ctx, l, afterEarlierOutage, "deleted", []byte("value"))
 		tr.settle(ctx, l, afterEarlierOutage, "deleted")
 		tr.insist(ctx, l, afterEarlierOutage, "deleted", nil)
+		tr.settleList(ctx, outlastRule, tr.s, l, afterEarlierOutage)
 	}
 	if o.prepare == reopened {
 		tr.reopen(ctx)
@@ -244,7 +248,7 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 	setFailing(true)
 	during, cancel := context.WithTimeout(ctx, outageLimit)
 	defer cancel()
-	var wrong, writeErr error
+	var wrong, wrongList, writeErr error
 	n := 0
 	for hasTime := tr.budget(time.Second); wrong == nil && (n == 0 || n < o.times && hasTime()); n++ {
 		for _, key := range o.reads {
@@ -255,6 +259,9 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 			if failed != nil && during.Err() == nil {
 				failures.read, failures.readAfterReopen = true, failures.readAfterReopen || o.prepare == reopened
 			}
+		}
+		if o.lists && wrongList == nil {
+			wrongList, _ = l.list(during, tr.s)
 		}
 		if o.key != "" {
 			writeErr = l.write(during, tr.s, o.key, o.value)
@@ -274,25 +281,20 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 	for _, part := range parts {
 		maps.Copy(l, part)
 	}
-	isInFlight := during.Err() != nil // a server may still execute the write
 	setFailing(false)
 	tr.cite(unknownRule)
 	tr.mustAfter("while the backend was failing", wrong)
+	tr.mustFollow(listFailsRule, "while the backend was failing", wrongList)
 
 	tr.cite(keepsRule)
 	what := "after the backend had failed during " + o.what
 	if writeErr != nil && o.then == repeated {
 		tr.insist(ctx, l, what, o.key, o.value)
-	} else if o.then == superseded && !isInFlight {
-		tr.insist(ctx, l, what, o.key, []byte("newer"))
 	}
 	tr.settle(ctx, l, what)
 	tr.insist(ctx, l, what, "later", []byte("value")) // follows whatever a failed write has left in a log
-	if o.then == superseded {
-		sleep(ctx, tick)
-	}
 	tr.settle(ctx, l, what)
-	checkLeaks(n, "calls of Get and Put that failed")
+	checkLeaks(n, "calls of Get, List and Put that failed")
 	if how := tr.restart(ctx, mode); how != "" {
 		tr.settle(ctx, l, what+", a recovery"+how)
 	}

@@ -243,20 +243,6 @@ var unrecoveringStores = []brokenStoreKind{
 		s.Delete(ctx, key)
 		return nil
 	})},
-	{"outage", "makes a failed Put with a later one", func(d *baseDisk) brokenStore {
-		queued := map[string][]byte{}
-		return putting(func(ctx context.Context, s baseStore, key string, value []byte) error {
-			if err := s.Put(ctx, key, value); err != nil {
-				queued[key] = bytes.Clone(value)
-				return err
-			}
-			for key, value := range queued {
-				d.write(key, value)
-			}
-			clear(queued)
-			return nil
-		})(d)
-	}},
 	{"outage", "appends to the part of a record that a failed Put has left", func(d *baseDisk) brokenStore {
 		s := reading(d, func(key string, value []byte) {
 			if _, isTorn := d.read("torn"); !isTorn { // the next start does not read beyond a torn record

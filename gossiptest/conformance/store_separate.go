@@ -3,6 +3,8 @@ package conformance
 import (
 	"context"
 	"errors"
+	"os"
+	"slices"
 	"time"
 
 	"github.com/grapevine-go/grapevine/storage"
@@ -10,7 +12,7 @@ import (
 
 const (
 	separateCase = "separate"
-	separateRule = "Each node needs its own store, because two nodes that shared one would mistake each other's state for their own."
+	separateRule = "Each node needs its own store"
 )
 
 // sharingRisk returns the risk that remains if the suite has not seen two stores in one database.
@@ -38,7 +40,7 @@ func trySeparate(ctx context.Context, tr *storeTrial) {
 	withoutProxy := sharingRisk("in the harness's Open, connect to conformance.Proxy(t, server); " + sharingRemedy)
 	switch {
 	case servers > 0:
-		tr.replace(ctx, func() storage.Store { return tr.harness.Open(tr.t, tr.newDir()) })
+		tr.replace(ctx, func() storage.Store { return tr.harness.Open(tr.t, tr.newLongerDir()) })
 	case tr.harness.Flaky != nil: // unlike Open, it may be called repeatedly
 		var dir string
 		tr.onTest(ctx, func() { dir = tr.newDir() })
@@ -68,6 +70,15 @@ func trySeparate(ctx context.Context, tr *storeTrial) {
 	}
 }
 
+// newLongerDir is like newDir, but the name begins with that of the latest directory, as "node-10" does with "node-1". A store
+// that joins its name and a key without a separator then lists the keys of its neighbor.
+func (tr *storeTrial) newLongerDir() string {
+	dir := tr.dirs[len(tr.dirs)-1] + "00"
+	tr.dirErr = os.Mkdir(dir, 0o700)
+	tr.dirs = append(tr.dirs, dir)
+	return dir
+}
+
 const afterOtherDelete = "after a Delete of the same key in another store"
 
 // checkNeighbors writes the same keys in two stores that must be separate. The second is tr.s.
@@ -76,6 +87,8 @@ func (tr *storeTrial) checkNeighbors(ctx context.Context, first, second neighbor
 		tr.mustRepeat(ctx, "beside another store", func(ctx context.Context) error { return n.ledger.write(ctx, n.store, key, value) })
 		tr.settleIn(ctx, first.store, first.ledger, circumstances, key)
 		tr.settleIn(ctx, second.store, second.ledger, circumstances, key)
+		tr.listOwnKeys(ctx, first, circumstances)
+		tr.listOwnKeys(ctx, second, circumstances)
 	}
 	const afterPut = "after a Put of the same key in another store"
 	for i, values := range [][2][]byte{{[]byte("first"), []byte("second")}, {largeValue(0), largeValue(1)}} {
@@ -90,6 +103,19 @@ func (tr *storeTrial) checkNeighbors(ctx context.Context, first, second neighbor
 		tr.reopen(ctx)
 		tr.settle(ctx, second.ledger, afterOtherDelete+", and a restart")
 	}
+}
+
+// listOwnKeys checks that the store of n lists no key that n has not stored.
+func (tr *storeTrial) listOwnKeys(ctx context.Context, n neighbor, circumstances string) {
+	tr.mustRepeat(ctx, circumstances, func(ctx context.Context) error {
+		keys, err := listKeys(ctx, n.store, "")
+		for _, key := range keys {
+			if !slices.ContainsFunc(n.ledger.possible(key), func(value []byte) bool { return value != nil }) {
+				tr.fatalf("%s: a List of all keys returned %s, which is not in this store", circumstances, showKey(key))
+			}
+		}
+		return err
+	})
 }
 
 // probeNeighbors is for a harness that may give all stores the same name, or support only one at a time. It fails the case only if

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -31,13 +30,14 @@ import (
 
 // A database is an HTTP server that holds any number of stores.
 type database struct {
-	mu       sync.Mutex
-	values   map[[2]string][]byte // by the name of the store and the key
-	versions map[string]string    // by the name of the store
-	rejects  bool                 // the clients' credentials are no longer valid
+	mu      sync.Mutex
+	values  map[[2]string][]byte // by the name of the store and the key
+	rejects bool                 // the clients' credentials are no longer valid
+
+	joinsNames bool // see clientDesign
 }
 
-// ServeHTTP applies a write that names a version only if that is the version of its store. A Delete without a name applies to all stores.
+// ServeHTTP serves one call of a store. A Delete without a name applies to all stores.
 func (db *database) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -51,14 +51,6 @@ func (db *database) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		return
 	}
-	if query.Has("version") {
-		if query.Get("version") != db.versions[name] {
-			w.WriteHeader(http.StatusConflict)
-			io.WriteString(w, db.versions[name])
-			return
-		}
-		db.versions[name] = query.Get("next")
-	}
 	switch r.Method {
 	case http.MethodPut:
 		db.values[[2]string{name, key}] = body
@@ -71,8 +63,9 @@ func (db *database) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	default:
 		if query.Has("prefix") {
 			for k := range db.values {
-				if k[0] == name && strings.HasPrefix(k[1], query.Get("prefix")) {
-					fmt.Fprintf(w, "%q\n", k[1])
+				rest, ok := strings.CutPrefix(k[0], name)
+				if ok && (rest == "" || db.joinsNames) && strings.HasPrefix(rest+k[1], query.Get("prefix")) {
+					fmt.Fprintf(w, "%q\n", rest+k[1])
 				}
 			}
 			return
@@ -89,16 +82,17 @@ func (db *database) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type clientDesign struct {
 	listens string // "unix", or the host of a server with TLS; "" means 127.0.0.1 without TLS
 
-	deletesInAll bool          // Delete names no store
-	ignoresName  bool          // all stores share their keys
-	hidesErrors  bool          // Get takes a failed request for a missing key
-	hidesDenial  bool          // Get takes rejected credentials for a missing key
-	blamesValue  bool          // Get returns ErrDamaged if the body of a response breaks off
-	keepsPart    bool          // Get returns the part of a body that has arrived
-	skipsSame    bool          // Put does nothing if its value is that of the last write that has succeeded
-	isPlain      bool          // writes name no version
-	waits        time.Duration // if not zero, a write waits that long for the request of a canceled one
-	timeout      time.Duration // of a request; zero means none
+	deletesInAll bool // Delete names no store
+	ignoresName  bool // all stores share their keys
+	hidesErrors  bool // Get takes a failed request for a missing key
+	hidesDenial  bool // Get takes rejected credentials for a missing key
+	blamesValue  bool // Get returns ErrDamaged if the body of a response breaks off
+	keepsPart    bool // Get returns the part of a body that has arrived
+	skipsSame    bool // Put does nothing if its value is that of the last write that has succeeded
+	hidesList    bool // List takes a failed request for an empty store
+	listsPart    bool // List returns the keys in the part of a body that has arrived
+	joinsNames   bool // List puts no separator between the name of the store and the prefix
+	keepsDead    bool // a write ignores its context, and so never gives up a dead connection
 
 	reopens bool                                   // the harness has a Reopen
 	erases  bool                                   // Open empties the database
@@ -113,10 +107,8 @@ type clientStore struct {
 	client    *http.Client
 	url, name string
 
-	mu      sync.Mutex // guards the fields below, and so allows one write at a time
-	version string
-	last    string        // describes the last write that has succeeded
-	earlier chan struct{} // closed when the last request of a write has ended, or nil
+	mu   sync.Mutex // guards last, and so allows one write at a time
+	last string     // describes the last write that has succeeded
 }
 
 func (s *clientStore) do(ctx context.Context, method string, query url.Values, body []byte) (status int, reply []byte, err error) {
@@ -124,7 +116,7 @@ func (s *clientStore) do(ctx context.Context, method string, query url.Values, b
 	if err != nil {
 		return 0, nil, err
 	}
-	req.Close = s.hidesErrors // net/http would repeat a GET that fails on a connection that it has used before
+	req.Close = s.hidesErrors || s.hidesList // net/http would repeat a GET that fails on a connection that it has used before
 	resp, err := s.client.Do(req)
 	if err != nil {
 		return 0, nil, err
@@ -165,8 +157,14 @@ func (s *clientStore) Delete(ctx context.Context, key string) error {
 }
 
 func (s *clientStore) List(ctx context.Context, prefix string) ([]string, error) {
-	_, reply, err := s.do(ctx, http.MethodGet, url.Values{"name": {s.name}, "prefix": {prefix}}, nil)
-	if err != nil {
+	status, reply, err := s.do(ctx, http.MethodGet, url.Values{"name": {s.name}, "prefix": {prefix}}, nil)
+	switch {
+	case err == nil:
+	case status == 0 && s.hidesList:
+		return nil, nil
+	case status == http.StatusOK && s.listsPart:
+		reply = reply[:bytes.LastIndexByte(reply, '\n')+1]
+	default:
 		return nil, err
 	}
 	var keys []string
@@ -181,53 +179,18 @@ func (s *clientStore) List(ctx context.Context, prefix string) ([]string, error)
 func (s *clientStore) write(ctx context.Context, method string, query url.Values, value []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
-	case s.waits != 0:
-		return s.writeInTurn(ctx, method, query, value)
-	case s.isPlain:
-		_, _, err := s.do(ctx, method, query, value)
-		return err
-	}
 	this := method + query.Encode() + string(value)
 	if s.skipsSame && this == s.last {
 		return nil
 	}
-	for {
-		query.Set("version", s.version)
-		query.Set("next", rand.Text())
-		status, version, err := s.do(ctx, method, query, value)
-		if err != nil {
-			return err
-		}
-		if status != http.StatusConflict {
-			s.version, s.last = query.Get("next"), this
-			return nil
-		}
-		s.version = string(version)
+	if s.keepsDead {
+		ctx = context.WithoutCancel(ctx)
 	}
-}
-
-// writeInTurn lets the request of a canceled write go on, and waits for it before the next.
-func (s *clientStore) writeInTurn(ctx context.Context, method string, query url.Values, value []byte) error {
-	if s.earlier != nil {
-		select {
-		case <-s.earlier:
-		case <-time.After(s.waits):
-		}
+	_, _, err := s.do(ctx, method, query, value)
+	if err == nil {
+		s.last = this
 	}
-	ended := make(chan struct{})
-	s.earlier = ended
-	var err error
-	go func() {
-		defer close(ended)
-		_, _, err = s.do(context.WithoutCancel(ctx), method, query, value)
-	}()
-	select {
-	case <-ended:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return err
 }
 
 // serve starts db, and returns its address and the TLS configuration of its clients, which is nil for plaintext.
@@ -259,7 +222,7 @@ func (d clientDesign) serve(t *testing.T, db *database) (network, addr string, c
 
 // harness starts a database, and returns a harness whose stores use it.
 func (d clientDesign) harness(t *testing.T) conformance.StoreHarness {
-	db := &database{values: make(map[[2]string][]byte), versions: make(map[string]string)}
+	db := &database{joinsNames: d.joinsNames, values: make(map[[2]string][]byte)}
 	network, server, config := d.serve(t, db)
 	if d.route == nil {
 		d.route = conformance.Proxy
@@ -267,7 +230,7 @@ func (d clientDesign) harness(t *testing.T) conformance.StoreHarness {
 	connect := func(t *testing.T, dir string) storage.Store {
 		addr, connections := d.route(t, server), &http.Transport{TLSClientConfig: config}
 		t.Cleanup(connections.CloseIdleConnections)
-		s := &clientStore{clientDesign: d, client: &http.Client{Transport: connections, Timeout: d.timeout}, url: "http://" + addr, name: dir}
+		s := &clientStore{clientDesign: d, client: &http.Client{Transport: connections}, url: "http://" + addr, name: dir}
 		if config != nil {
 			s.url = "https://" + addr
 		}
@@ -330,7 +293,7 @@ func overlapping(t *testing.T, f func(run func(name string, test func(*testing.T
 }
 
 func TestStoresWithAServer(t *testing.T) {
-	const separate, late = "Each node needs its own store", "A Put or Delete that has returned an error"
+	const separate = "Each node needs its own store"
 	overlapping(t, func(run func(string, func(*testing.T))) {
 		for _, tt := range []struct {
 			name, how string
@@ -338,21 +301,19 @@ func TestStoresWithAServer(t *testing.T) {
 			rule      string // "" if the store must pass, and the case must use the proxy
 		}{
 			{"failing", "is correct", clientDesign{}, ""},
-			{"failing", "takes rejected credentials for a missing key", clientDesign{hidesDenial: true}, "A nil value and any other error"},
+			{"failing", "takes rejected credentials for a missing key", clientDesign{hidesDenial: true}, "If it cannot tell"},
 			{"separate", "is correct", clientDesign{reopens: true}, ""},
 			{"separate", "deletes in all stores", clientDesign{deletesInAll: true}, separate},
 			{"separate", "ignores its name", clientDesign{ignoresName: true}, separate},
-			{"late-write", "is correct", clientDesign{reopens: true}, ""},
-			{"late-write", "is correct, with TLS", clientDesign{listens: "localhost"}, ""},
-			{"late-write", "has no version", clientDesign{isPlain: true}, late},
-			{"late-write", "has no version, on a Unix socket", clientDesign{isPlain: true, listens: "unix"}, late},
-			{"late-write", "has no version, with TLS for a name", clientDesign{isPlain: true, listens: "localhost"}, late},
-			{"late-write", "has no version, with TLS for an IP address", clientDesign{isPlain: true, listens: "127.0.0.1"}, late},
-			{"late-write", "waits only within its process", clientDesign{waits: time.Hour, reopens: true}, late},
+			{"separate", "lists the keys of a store with a longer name", clientDesign{joinsNames: true}, separate},
+			{"lost-connection", "is correct, with TLS for an IP address", clientDesign{listens: "127.0.0.1"}, ""},
+			{"lost-connection", "is correct, on a Unix socket", clientDesign{listens: "unix"}, ""},
+			{"lost-connection", "takes an error for an empty list", clientDesign{hidesList: true}, completeRule},
+			{"lost-connection", "lists a part of a response", clientDesign{listsPart: true}, completeRule},
 			{"lost-connection", "is correct", clientDesign{}, ""},
 			{"lost-connection", "is correct, with TLS", clientDesign{listens: "localhost"}, ""},
-			{"lost-connection", "takes an error for a missing key", clientDesign{hidesErrors: true}, "A nil value and any other error"},
-			{"lost-connection", "skips a write of the previous value", clientDesign{skipsSame: true}, "A Get that starts after a Put"},
+			{"lost-connection", "takes an error for a missing key", clientDesign{hidesErrors: true}, "If it cannot tell"},
+			{"lost-connection", "skips a write of the previous value", clientDesign{skipsSame: true}, "A call that starts after a Put"},
 		} {
 			run(tt.name+"/"+tt.how, func(t *testing.T) {
 				report, err := reportStoreCase(t, tt.name, tt.design.harness(t))
@@ -376,23 +337,13 @@ func TestResponseCutShort(t *testing.T) {
 		} {
 			run(how, func(t *testing.T) {
 				err := design.run(t, "lost-connection")
-				wantRule(t, err, "A nil value and any other error", storeContract)
+				wantRule(t, err, "If it cannot tell", storeContract)
 				if want := "after the response to a Get was cut short: "; !strings.Contains(fmt.Sprint(err), want) {
 					t.Errorf("the case returned %v, want an error with %q", err, want)
 				}
 			})
 		}
 	})
-}
-
-// TestStoreThatWaitsIsListed checks the gap for a store that may give up on its request later than the suite does.
-func TestStoreThatWaitsIsListed(t *testing.T) {
-	h := clientDesign{waits: time.Hour}.harness(t)
-	h.Soak = -1
-	report, err := reportStoreCase(t, "late-write", h)
-	if want := "remedy: the store waits for its request"; err != nil || !strings.Contains(report, want) {
-		t.Errorf("the case returned %v, and its report has no %q:\n%s", err, want, report)
-	}
 }
 
 // lagging returns a store with a cache that has a key's value for 200 ms after a Put, and learns of any Delete immediately.

@@ -115,7 +115,7 @@ func TestStoreHang(t *testing.T) {
 		})
 		h.Timeout = time.Hour
 		err := conformance.StoreCases(h)[0].Run(t, h)
-		for _, want := range []string{"missing: hangs: not finished after 1h0m0s", "brokenStore.Get", "\nrule: A nil value and an error"} {
+		for _, want := range []string{"missing: hangs: not finished after 1h0m0s", "brokenStore.Get", "\nrule: If key is not in the store"} {
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("no %q in: %v", want, err)
 			}
@@ -184,8 +184,8 @@ func ExampleStoreCases() {
 		}
 	}
 	// Output:
-	// 25 cases
-	// crash-during-put: A crash during Put must leave either the old value or the new value.
+	// 27 cases
+	// crash-during-put: Put and Delete must be atomic, even in a crash.
 }
 
 // TestCanceledWriteIsNamed uses a store that cannot write after a canceled Put, like one that never reloads its version. The case

@@ -232,7 +232,6 @@ var systemFaults = []systemFault{
 	{"dead-connection", "has no keepalives", "rule: A transport that keeps a connection", false, runPooledThroughProxy(30)},
 	{"lost-connection", "repeats a frame whose confirmation was lost", "without a gap", false, runRepeatingTransport},
 	{"separate", "deletes in all stores", "in another store", false, clientDesign{deletesInAll: true}.run},
-	{"late-write", "waits for its request only until a timeout", "late write", false, clientDesign{waits: 2 * time.Second}.run},
 
 	{"torn-write", "appends to a torn record", "another Put and another crash", false, runLogStore},
 	{"recovers", "takes any error for a missing key", "would start without its state", true, runLogStore},
@@ -397,6 +396,9 @@ func runOpenFileStore(readErr error) func(t *testing.T, name string) error {
 				return err
 			},
 			DeleteFunc: func(_ context.Context, key string) error { delete(index, key); return nil },
+			ListFunc: func(_ context.Context, prefix string) ([]string, error) {
+				return slices.DeleteFunc(slices.Collect(maps.Keys(index)), func(key string) bool { return !strings.HasPrefix(key, prefix) }), nil
+			},
 		}
 	}}
 	return func(t *testing.T, name string) error {

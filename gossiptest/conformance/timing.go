@@ -61,9 +61,9 @@ func soaking(soak time.Duration, names ...string) map[string]time.Duration {
 func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	tr.stall = defaultStall
 	switch name {
-	case "outage", lateWriteCase:
+	case "outage", listManyCase:
 		tr.work = 2 * time.Minute
-	case "history", redialCase, "context-ends", "interrupted", "crash-during-put", "recovers",
+	case "history", "list-prefixes", redialCase, "context-ends", "interrupted", "crash-during-put", "recovers",
 		"watch-reports", "watch-again", "cut-off", "many-changes", separateCase:
 		tr.work = time.Minute
 	case deadConnectionCase:

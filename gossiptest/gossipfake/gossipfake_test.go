@@ -147,6 +147,7 @@ func every(ctx context.Context, tr transport.Transport, l transport.Link, r reso
 	_, _ = s.Get(ctx, "")
 	_ = s.Put(ctx, "", nil)
 	_ = s.Delete(ctx, "")
+	_, _ = s.List(ctx, "")
 }
 
 // TestFunctionsReplaceBase checks that each fake calls its function if that is set, and Base otherwise.
@@ -177,10 +178,11 @@ func TestFunctionsReplaceBase(t *testing.T) {
 		GetFunc:    func(context.Context, string) ([]byte, error) { got.of("Get"); return nil, nil },
 		PutFunc:    func(context.Context, string, []byte) error { got.of("Put"); return nil },
 		DeleteFunc: func(context.Context, string) error { got.of("Delete"); return nil },
+		ListFunc:   func(context.Context, string) ([]string, error) { got.of("List"); return nil, nil },
 	}
 	tr.Base, link.Base, res.Base = &gossipfake.Transport{}, &gossipfake.Link{}, &gossipfake.Resolver{} // Base must not be called
 	clk.Base, timer.Base, store.Base = &gossipfake.Clock{}, &gossipfake.Timer{}, &gossipfake.Store{}
-	want := strings.Split("Addr,Dial,Accept,Close,Send,Recv,Peer,Close of a link,Resolve,Now,AfterFunc,Stop,Reset,Get,Put,Delete", ",")
+	want := strings.Split("Addr,Dial,Accept,Close,Send,Recv,Peer,Close of a link,Resolve,Now,AfterFunc,Stop,Reset,Get,Put,Delete,List", ",")
 	for name, call := range map[string]func(){
 		"functions": func() { every(t.Context(), tr, link, res, clk, timer, store) },
 		"Base": func() {

@@ -38,15 +38,19 @@ func Example_plugins() {
 	tr.EXPECT().Accept().Do(func() { <-closed }).Return(nil, transport.ErrClosed).AnyTimes()
 	tr.EXPECT().Close().Do(func() { close(closed) }).Return(nil)
 
-	// The store sees only the node's own keys, such as "gossip.incarnation", and the node also deletes them. Entries are
-	// encoded together in the values, so the matchers Key and Value cannot find one.
+	// A node does not start unless List shows what it has put, so the mock passes the calls to a real store. The store sees only
+	// the node's own keys, which begin with "gossip.". Entries are encoded together in the values, so the matchers Key and Value
+	// cannot find one.
+	var memory storage.Memory
 	var isPersisted atomic.Bool
 	store := gossipmock.NewMockStore(ctrl)
-	store.EXPECT().Get(gomock.Any(), gomock.Any()).Return(nil, storage.ErrNotFound).AnyTimes()
-	store.EXPECT().Delete(gomock.Any(), gomock.Any()).Return(nil).AnyTimes()
-	store.EXPECT().Put(gomock.Any(), gomock.Any(), gomock.Any()).Do(func(_ context.Context, _ string, value []byte) {
+	store.EXPECT().Get(gomock.Any(), gomock.Any()).DoAndReturn(memory.Get).AnyTimes()
+	store.EXPECT().List(gomock.Any(), gomock.Any()).DoAndReturn(memory.List).AnyTimes()
+	store.EXPECT().Delete(gomock.Any(), gomock.Any()).DoAndReturn(memory.Delete).AnyTimes()
+	store.EXPECT().Put(gomock.Any(), gomock.Any(), gomock.Any()).DoAndReturn(func(ctx context.Context, key string, value []byte) error {
 		isPersisted.CompareAndSwap(false, bytes.Contains(value, []byte("order:7")))
-	}).Return(nil).AnyTimes()
+		return memory.Put(ctx, key, value)
+	}).AnyTimes()
 
 	// AfterFunc needs a Return, because a nil Timer crashes the process. These timers never fire, and a MockClock is not a
 	// clock.Manual, so the node would hold back its writes from a peer. For several nodes, use gossiptest.NewClock.
