@@ -67,6 +67,18 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.do(ctx, s.db.Update, "delete", key, func(b *bbolt.Bucket, k []byte) error { return b.Delete(k) })
 }
 
+// List implements [storage.Store].
+func (s *Store) List(ctx context.Context, prefix string) (keys []string, err error) {
+	err = s.do(ctx, s.db.View, "list", prefix, func(b *bbolt.Bucket, start []byte) error {
+		c := b.Cursor()
+		for k, _ := c.Seek(start); bytes.HasPrefix(k, start); k, _ = c.Next() {
+			keys = append(keys, string(k[1:])) // The conversion copies the key, without the prefix that do has added.
+		}
+		return nil
+	})
+	return keys, err
+}
+
 // do runs f in a transaction, and adds the operation name and the key to any error. It returns early if ctx is
 // canceled before the transaction starts.
 func (s *Store) do(ctx context.Context, transaction func(func(*bbolt.Tx) error) error, call, key string, f func(b *bbolt.Bucket, k []byte) error) error {

@@ -3,7 +3,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -24,18 +23,11 @@ import (
 // then discards the connection, and its next one goes to wherever the address leads by then. So replicas must keep the default
 // "replica-read-only yes".
 //
-// The whole store is one hash, and so lies in one slot of a Redis Cluster. The hash has a field "value:KEY" for each key,
-// and a field "version" that every write replaces. A write takes effect only if it names the current version. That keeps a
-// request that was canceled, but is still on its way, from undoing a later write. Because all keys share the version, a
-// deleted key needs no tombstone.
+// The whole store is one hash, and so lies in one slot of a Redis Cluster. The hash has a field "value:KEY" for each key.
+// The store ignores any other field.
 type Store struct {
 	client redis.Cmdable
 	hash   string
-
-	// turn is a lock for which a writer can stop waiting. Without it, concurrent writes would invalidate each other's
-	// version, and a large one might never succeed.
-	turn    chan struct{}
-	version string // the last version that Redis has reported; guarded by turn
 }
 
 var _ storage.Store = (*Store)(nil)
@@ -56,21 +48,26 @@ var _ storage.Store = (*Store)(nil)
 //		MaxRetries:    -1, // the node repeats a call that has failed
 //	})
 func NewStore(client redis.Cmdable, hash string) *Store {
-	return &Store{client: client, hash: hash, turn: make(chan struct{}, 1)}
+	return &Store{client: client, hash: hash}
 }
 
 // noField is a field that the hash never has. Deleting it changes nothing, but is a write, which only a primary accepts.
 const noField = "none"
 
-// readScript returns the field ARGV[1] of the hash, but fails on a replica. A replica would answer a plain HGET with what may
-// be an old value. A node that restarts would take that value for its state, and later overwrite the newer one on the primary.
+// valuePrefix begins the name of each field that holds a value.
+const valuePrefix = "value:"
+
+// readScript runs the command ARGV[1...] on the hash, but fails on a replica. A replica would answer a plain HGET or HKEYS with
+// what may be an old state, and a node that restarts would lack its latest entries.
 const readScript = `
 redis.call('HDEL', KEYS[1], '` + noField + `')
-return redis.call('HGET', KEYS[1], ARGV[1])`
+return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))`
 
 // Get returns the value of key.
 func (s *Store) Get(ctx context.Context, key string) ([]byte, error) {
-	value, err := s.eval(ctx, readScript, "value:"+key)
+	value, err := send(ctx, s, func() (string, error) {
+		return s.client.Eval(ctx, readScript, []string{s.hash}, "HGET", valuePrefix+key).Text()
+	})
 	if errors.Is(err, redis.Nil) { // only this reply means that the key is missing, unlike an outage or LOADING
 		err = storage.ErrNotFound
 	}
@@ -82,8 +79,9 @@ func (s *Store) Get(ctx context.Context, key string) ([]byte, error) {
 
 // Put sets the value of key.
 func (s *Store) Put(ctx context.Context, key string, value []byte) error {
-	// The conversion copies value, because the request may outlive the call.
-	if err := s.write(ctx, "HSET", "value:"+key, string(value)); err != nil {
+	copied := string(value) // the request may outlive the call
+	_, err := send(ctx, s, func() (int64, error) { return s.client.HSet(ctx, s.hash, valuePrefix+key, copied).Result() })
+	if err != nil {
 		return fmt.Errorf("put %q in the Redis hash %q: %w", key, s.hash, err)
 	}
 	return nil
@@ -91,48 +89,35 @@ func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 
 // Delete removes key.
 func (s *Store) Delete(ctx context.Context, key string) error {
-	if err := s.write(ctx, "HDEL", "value:"+key); err != nil {
+	_, err := send(ctx, s, func() (int64, error) { return s.client.HDel(ctx, s.hash, valuePrefix+key).Result() })
+	if err != nil {
 		return fmt.Errorf("delete %q from the Redis hash %q: %w", key, s.hash, err)
 	}
 	return nil
 }
 
-// writeScript runs the command ARGV[3...] on the hash if its version is ARGV[1], and then sets the
-// version to ARGV[2]. It returns the version that the hash has afterward.
-const writeScript = `
-local version = redis.call('HGET', KEYS[1], 'version') or ''
-if version ~= ARGV[1] then return version end
-redis.call(ARGV[3], KEYS[1], unpack(ARGV, 4))
-redis.call('HSET', KEYS[1], 'version', ARGV[2])
-return ARGV[2]`
-
-// write runs a command on the hash, such that it cannot take effect after a later write.
-func (s *Store) write(ctx context.Context, command ...any) error {
-	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
-	case <-ctx.Done():
-		return ctx.Err()
+// List returns the keys that begin with prefix. It reads the names of all fields in one request, during which Redis serves no
+// other client, so keep large sets of the application's keys in another hash.
+func (s *Store) List(ctx context.Context, prefix string) ([]string, error) {
+	fields, err := send(ctx, s, func() ([]string, error) {
+		return s.client.Eval(ctx, readScript, []string{s.hash}, "HKEYS").StringSlice()
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list %q in the Redis hash %q: %w", prefix, s.hash, err)
 	}
-	for {
-		next := rand.Text() // unlike a counter, never repeats after Redis has lost data
-		args := append([]any{s.version, next}, command...)
-		version, err := s.eval(ctx, writeScript, args...)
-		if err != nil {
-			return err
+	var keys []string
+	for _, field := range fields {
+		if key, ok := strings.CutPrefix(field, valuePrefix); ok && strings.HasPrefix(key, prefix) {
+			keys = append(keys, key)
 		}
-		s.version = version
-		if version == next { // also if the client has sent the request twice
-			return nil
-		}
-		// An earlier process or a failed write has changed the version.
 	}
+	return keys, nil
 }
 
-// eval runs a script on the hash.
-func (s *Store) eval(ctx context.Context, script string, args ...any) (string, error) {
-	return await(ctx, func() (string, error) {
-		result, err := s.client.Eval(ctx, script, []string{s.hash}, args...).Text()
+// send makes one request of s.
+func send[T any](ctx context.Context, s *Store, request func() (T, error)) (T, error) {
+	return await(ctx, func() (T, error) {
+		result, err := request()
 		if redis.HasErrorPrefix(err, "MASTERDOWN") {
 			// With "replica-serve-stale-data no", a replica that has lost its primary refuses scripts with this error, after which
 			// the client keeps the connection. A plain write gets READONLY instead, and so makes the client discard it.
@@ -175,8 +160,6 @@ func (s *Store) refusal(ctx context.Context) string {
 
 // await returns the result of one request, or abandons the request when ctx is done. The Redis client does not interrupt a
 // request that it has sent, so the goroutine remains until the reply or the client's read timeout.
-//
-// Do not pass the whole loop of write to await: an abandoned loop would learn the new version, and undo a later write.
 func await[T any](ctx context.Context, request func() (T, error)) (T, error) {
 	var zero T
 	if err := ctx.Err(); err != nil {

@@ -1,16 +1,14 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"os"
+	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -84,6 +82,16 @@ func wantValue(t *testing.T, s *Store, key, want string) {
 	}
 }
 
+// wantKeys checks that s has exactly the given keys, which are sorted.
+func wantKeys(t *testing.T, s *Store, want ...string) {
+	t.Helper()
+	got, err := s.List(patient(t), "")
+	slices.Sort(got)
+	if err != nil || !slices.Equal(got, want) {
+		t.Errorf("List = %q, %v, want %q", got, err, want)
+	}
+}
+
 // set puts value under "key", or deletes that key if value is empty.
 func set(ctx context.Context, s *Store, value string) error {
 	if value == "" {
@@ -92,124 +100,11 @@ func set(ctx context.Context, s *Store, value string) error {
 	return s.Put(ctx, "key", []byte(value))
 }
 
-// A delay holds back the first request for "key" after it is armed.
-type delay struct {
-	armed                      atomic.Bool
-	caught, released, answered chan struct{}
-}
-
-func (d *delay) newTap() tap {
-	var isHeld atomic.Bool
-	return func(data []byte, isRequest bool) {
-		if isRequest && bytes.Contains(data, []byte("value:key")) && d.armed.Swap(false) {
-			isHeld.Store(true)
-			close(d.caught)
-			<-d.released
-		}
-		if !isRequest && isHeld.Swap(false) {
-			close(d.answered)
-		}
-	}
-}
-
-// TestLateWrites lets a canceled write reach Redis after a later write of the same key has succeeded.
-func TestLateWrites(t *testing.T) {
-	server := startRedis(t, t.TempDir())
-	for _, c := range []struct {
-		name            string
-		old, late, next string // as for set; an empty old leaves the store unused
-	}{
-		{name: "put after put", old: "old", late: "late", next: "next"},
-		{name: "put after delete", old: "old", late: "late"},
-		{name: "delete after put", old: "old", next: "next"},
-		{name: "first put after put", late: "late", next: "next"},
-		{name: "first put after delete", late: "late"},
-		{name: "first delete after put", next: "next"},
-	} {
-		for _, by := range []string{"the same process", "the next process", "the next process on an empty Redis"} {
-			t.Run(c.name+" by "+by, func(t *testing.T) {
-				ctx := patient(t)
-				d := &delay{caught: make(chan struct{}), released: make(chan struct{}), answered: make(chan struct{})}
-				s := NewStore(connectRedis(t, "tcp", startProxy(t, "unix", server.socket, d.newTap)), t.Name())
-				if c.old != "" {
-					check(t, set(ctx, s, c.old))
-				}
-
-				d.armed.Store(true)
-				canceled, cancel := context.WithCancel(ctx)
-				go func() {
-					<-d.caught
-					cancel()
-				}()
-				if err := set(canceled, s, c.late); !errors.Is(err, context.Canceled) {
-					t.Fatalf("the delayed write returned %v, want context.Canceled", err)
-				}
-
-				if by != "the same process" {
-					s = NewStore(server.connect(t), t.Name())
-				}
-				if by == "the next process on an empty Redis" { // a counter would reach the late write's version again
-					check(t, s.client.Del(ctx, s.hash).Err())
-				}
-				check(t, set(ctx, s, c.next))
-				close(d.released)
-				select {
-				case <-d.answered:
-				case <-ctx.Done():
-					t.Fatal("Redis has not answered the late write")
-				}
-				wantValue(t, s, "key", c.next)
-			})
-		}
-	}
-}
-
-// requestCounter counts the scripts that a store runs.
-type requestCounter struct {
-	redis.Cmdable
-	evals   atomic.Int64
-	repeats int // how often to send each script again, as the client does when it has lost a reply
-}
-
-func (c *requestCounter) Eval(ctx context.Context, script string, keys []string, args ...any) *redis.Cmd {
-	c.evals.Add(1)
-	for range c.repeats {
-		c.Cmdable.Eval(ctx, script, keys, args...)
-	}
-	return c.Cmdable.Eval(ctx, script, keys, args...)
-}
-
-// TestWritesDoNotConflict checks that each write takes one request, so that none can starve.
-func TestWritesDoNotConflict(t *testing.T) {
-	server := startRedis(t, t.TempDir())
-	for repeats := range 2 {
-		const writers, writes = 8, 10
-		ctx := patient(t)
-		client := &requestCounter{Cmdable: server.connect(t), repeats: repeats}
-		s := NewStore(client, fmt.Sprint("node", repeats))
-		var wg sync.WaitGroup
-		for i := range writers {
-			wg.Go(func() {
-				for range writes {
-					if err := s.Put(ctx, fmt.Sprint(i), nil); err != nil {
-						t.Error(err)
-					}
-				}
-			})
-		}
-		wg.Wait()
-		if got := client.evals.Load(); got != writers*writes {
-			t.Errorf("with %d repeats, %d concurrent writes took %d requests", repeats, writers*writes, got)
-		}
-	}
-}
-
 func TestStoresShareRedis(t *testing.T) {
 	client := startRedis(t, t.TempDir()).connect(t)
 	a, b := NewStore(client, "a"), NewStore(client, "b")
 	check(t, set(patient(t), a, "of a"))
 	wantValue(t, b, "key", "")
-	wantValue(t, a, "version", "")
 	check(t, set(patient(t), b, ""))
 	wantValue(t, a, "key", "of a")
 }
@@ -225,6 +120,7 @@ func TestFullRedis(t *testing.T) {
 		t.Error("Put has succeeded on a full Redis")
 	}
 	wantValue(t, s, "key", "old")
+	wantKeys(t, s, "key")
 	check(t, set(ctx, s, ""))
 	wantValue(t, s, "key", "")
 }
@@ -236,10 +132,11 @@ func TestStoredFormat(t *testing.T) {
 	check(t, client.HSet(ctx, "node", "version", "old", "value:none", "kept").Err())
 	s := NewStore(client, "node")
 	wantValue(t, s, "none", "kept")
+	wantKeys(t, s, "none")
 	check(t, set(ctx, s, "new"))
 	got, err := client.HGetAll(ctx, "node").Result()
 	check(t, err)
-	if want := map[string]string{"version": s.version, "value:none": "kept", "value:key": "new"}; !maps.Equal(got, want) {
+	if want := map[string]string{"version": "old", "value:none": "kept", "value:key": "new"}; !maps.Equal(got, want) {
 		t.Errorf("the hash is %q, want %q", got, want)
 	}
 }
@@ -248,7 +145,7 @@ func TestStoredFormat(t *testing.T) {
 func TestRedisPermissions(t *testing.T) {
 	ctx := patient(t)
 	server := startRedis(t, t.TempDir())
-	check(t, server.connect(t).Do(ctx, "ACL", "SETUSER", "u", "on", ">p", "~node", "+eval", "+hget", "+hset", "+hdel", "+select").Err())
+	check(t, server.connect(t).Do(ctx, "ACL", "SETUSER", "u", "on", ">p", "~node", "+eval", "+hget", "+hkeys", "+hset", "+hdel", "+select").Err())
 	client := redis.NewClient(&redis.Options{Network: "unix", Addr: server.socket, Username: "u", Password: "p", DB: 1, ReadTimeout: patience})
 	defer client.Close()
 	s := NewStore(client, "node")
@@ -256,6 +153,7 @@ func TestRedisPermissions(t *testing.T) {
 		check(t, set(ctx, s, value))
 		wantValue(t, s, "key", value)
 	}
+	wantKeys(t, s)
 }
 
 // TestErrorsNameTheHash checks that an operator can find the Redis key that an error is about.
@@ -265,7 +163,8 @@ func TestErrorsNameTheHash(t *testing.T) {
 	check(t, client.Set(ctx, "taken", "not a hash", 0).Err())
 	s := NewStore(client, "taken")
 	_, err := s.Get(ctx, "key")
-	for _, err := range []error{err, s.Put(ctx, "key", nil), s.Delete(ctx, "key")} {
+	_, listErr := s.List(ctx, "")
+	for _, err := range []error{err, listErr, s.Put(ctx, "key", nil), s.Delete(ctx, "key")} {
 		if text := fmt.Sprint(err); !strings.Contains(text, `"taken"`) || !strings.Contains(text, "WRONGTYPE") {
 			t.Errorf("got %v, want the hash and WRONGTYPE", err)
 		}

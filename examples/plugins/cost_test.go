@@ -47,6 +47,13 @@ func (s *meteredStore) Get(ctx context.Context, key string) ([]byte, error) {
 	return s.Store.Get(ctx, key)
 }
 
+func (s *meteredStore) List(ctx context.Context, prefix string) ([]string, error) {
+	if !s.isFrozen.Load() {
+		s.reads.Add(1)
+	}
+	return s.Store.List(ctx, prefix)
+}
+
 func (s *meteredStore) Put(ctx context.Context, key string, value []byte) error {
 	if s.isFrozen.Load() {
 		return nil

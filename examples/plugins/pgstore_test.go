@@ -3,13 +3,11 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
@@ -63,7 +61,6 @@ func TestStore(t *testing.T) {
 			defer pool.Close()
 			var move pgx.Batch
 			move.Queue("SELECT set_config('synchronous_commit', 'on', true)")
-			move.Queue("UPDATE grapevine_stores SET store = $2 WHERE store = $1", dir, image)
 			move.Queue("UPDATE grapevine_values SET store = $2 WHERE store = $1", dir, image)
 			check(t, pool.SendBatch(patient(t), &move).Close())
 			return open(t, image)
@@ -98,7 +95,7 @@ func TestStore(t *testing.T) {
 	})
 }
 
-// testKey is the key of set and wantValue. No statement contains its text, so a proxy can recognize the requests for it.
+// testKey is the key of set and wantValue.
 const testKey = "test-key"
 
 // set puts value under testKey, or deletes that key if value is empty.
@@ -121,87 +118,6 @@ func wantValue(t *testing.T, s *PostgresStore, want string) {
 	}
 }
 
-// These are messages of PostgreSQL's protocol.
-const (
-	cancelRequest = "\x00\x00\x00\x10\x04\xd2\x16\x2e" // followed by the key of a session
-	readyForQuery = "Z\x00\x00\x00\x05I"               // the transaction has ended
-)
-
-// A delay holds back the first request for testKey after it is armed.
-type delay struct {
-	armed                      atomic.Bool
-	caught, released, answered chan struct{}
-}
-
-func (d *delay) newTap() tap {
-	var isHeld atomic.Bool
-	return func(data []byte, isRequest bool) []byte {
-		switch {
-		case isRequest && bytes.HasPrefix(data, []byte(cancelRequest)):
-			return []byte("\x00\x00\x00\x00") // invalid, so that the server hangs up, and does not abort the late write
-		case isRequest && bytes.Contains(data, []byte(testKey)) && d.armed.Swap(false):
-			isHeld.Store(true)
-			close(d.caught)
-			<-d.released
-		case !isRequest && bytes.HasSuffix(data, []byte(readyForQuery)) && isHeld.Swap(false):
-			close(d.answered)
-		}
-		return data
-	}
-}
-
-// TestLateWrites lets a canceled write reach the server after a later write of the same key has succeeded.
-func TestLateWrites(t *testing.T) {
-	t.Parallel()
-	server := startServer(t, kindPostgres)
-	for _, c := range []struct {
-		name            string
-		old, late, next string // as for set; an empty old leaves the store unused
-	}{
-		{name: "put after put", old: "old", late: "late", next: "next"},
-		{name: "put after delete", old: "old", late: "late"},
-		{name: "delete after put", old: "old", next: "next"},
-		{name: "first put after put", late: "late", next: "next"},
-		{name: "first put after delete", late: "late"},
-		{name: "first delete after put", next: "next"},
-	} {
-		for _, by := range []string{"the same process", "the next process", "the next process on empty tables"} {
-			t.Run(c.name+" by "+by, func(t *testing.T) {
-				ctx := patient(t)
-				d := &delay{caught: make(chan struct{}), released: make(chan struct{}), answered: make(chan struct{})}
-				release := sync.OnceFunc(func() { close(d.released) })
-				defer release()
-				s := openStore(t, startProxy(t, server, d.newTap).addr, t.Name())
-				if c.old != "" {
-					check(t, set(ctx, s, c.old))
-				}
-
-				d.armed.Store(true)
-				canceled, cancel := context.WithCancel(ctx)
-				defer cancel()
-				result := make(chan error, 1)
-				go func() { result <- set(canceled, s, c.late) }()
-				receive(t, d.caught, "the write to reach the proxy")
-				cancel()
-				if err := receive(t, result, "the canceled write to return"); !errors.Is(err, context.Canceled) {
-					t.Fatalf("the delayed write returned %v, want context.Canceled", err)
-				}
-
-				if by != "the same process" {
-					s = openStore(t, server.addr, t.Name())
-				}
-				if by == "the next process on empty tables" { // a counter would reach the late write's version again
-					execSQL(t, s.pool, "TRUNCATE grapevine_stores, grapevine_values")
-				}
-				check(t, set(ctx, s, c.next))
-				release()
-				receive(t, d.answered, "the response to the late write")
-				wantValue(t, s, c.next)
-			})
-		}
-	}
-}
-
 func TestDeletedKeysLeaveNothing(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)
@@ -212,48 +128,19 @@ func TestDeletedKeysLeaveNothing(t *testing.T) {
 		check(t, s.Delete(ctx, fmt.Sprint("missing ", i)))
 	}
 	var rows int
-	check(t, s.pool.QueryRow(ctx, "SELECT (SELECT count(*) FROM grapevine_stores) + (SELECT count(*) FROM grapevine_values)").Scan(&rows))
-	if rows != 1 {
-		t.Errorf("the tables have %d rows, want only the one with the version", rows)
+	check(t, s.pool.QueryRow(ctx, "SELECT count(*) FROM grapevine_values").Scan(&rows))
+	if rows != 0 {
+		t.Errorf("the table has %d rows, want none", rows)
 	}
 }
 
-// TestWritesDoNotConflict checks that each write takes one request, so that none can starve.
-func TestWritesDoNotConflict(t *testing.T) {
-	t.Parallel()
-	const writers, writes = 8, 10
-	ctx := patient(t)
-	var requests atomic.Int64
-	count := func(data []byte, isRequest bool) []byte {
-		if isRequest {
-			requests.Add(int64(bytes.Count(data, []byte(testKey))))
-		}
-		return data
-	}
-	s := openStore(t, startProxy(t, startServer(t, kindPostgres), func() tap { return count }).addr, "node")
-	var wg sync.WaitGroup
-	for range writers {
-		wg.Go(func() {
-			for range writes {
-				if err := set(ctx, s, "value"); err != nil {
-					t.Error(err)
-				}
-			}
-		})
-	}
-	wg.Wait()
-	if got := requests.Load(); got != writers*writes {
-		t.Errorf("%d concurrent writes took %d requests", writers*writes, got)
-	}
-}
-
-// TestOpenConcurrently lets several nodes create the tables.
+// TestOpenConcurrently lets several nodes create the table.
 func TestOpenConcurrently(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)
 	pool := openPool(t, startServer(t, kindPostgres).addr)
 	for range 10 {
-		execSQL(t, pool, "DROP TABLE IF EXISTS grapevine_stores, grapevine_values")
+		execSQL(t, pool, "DROP TABLE IF EXISTS grapevine_values")
 		var wg sync.WaitGroup
 		for i := range 4 {
 			wg.Go(func() {
@@ -266,14 +153,14 @@ func TestOpenConcurrently(t *testing.T) {
 	}
 }
 
-// TestOpenWithoutCreate checks that a role that may only use the tables can open a store once they exist.
+// TestOpenWithoutCreate checks that a role that may only use the table can open a store once it exists.
 func TestOpenWithoutCreate(t *testing.T) {
 	t.Parallel()
 	ctx := patient(t)
 	server := startServer(t, kindPostgres)
 	admin := openStore(t, server.addr, "admin").pool
 	execSQL(t, admin, `CREATE ROLE app LOGIN PASSWORD '`+password+`'; REVOKE CREATE ON SCHEMA public FROM PUBLIC;
-		GRANT SELECT, INSERT, UPDATE, DELETE ON grapevine_stores, grapevine_values TO app`)
+		GRANT SELECT, INSERT, UPDATE, DELETE ON grapevine_values TO app`)
 	pool, err := pgxpool.New(ctx, strings.Replace(server.url(), "grapevine", "app", 1))
 	check(t, err)
 	defer pool.Close()
@@ -310,6 +197,10 @@ func TestStoreDoesNotReadFromStandby(t *testing.T) {
 	check(t, set(patient(t), s, ""))
 
 	wantValue(t, &PostgresStore{pool: openPool(t, standby.addr+","+primary.addr), name: "node"}, "")
+	moved := &PostgresStore{pool: openPool(t, standby.addr+","+primary.addr), name: "node"}
+	if keys, err := moved.List(patient(t), ""); len(keys) != 0 || err != nil {
+		t.Errorf("List = %q, %v, want no keys", keys, err)
+	}
 	if _, err := OpenPostgresStore(patient(t), openPool(t, standby.addr), "node"); err == nil || !strings.Contains(err.Error(), "read-only") {
 		t.Errorf("on a standby, OpenPostgresStore = %v, want an error that says so", err)
 	}

@@ -103,3 +103,8 @@ func (s watchedStore) Delete(ctx context.Context, key string) error {
 	defer s.watch.begin(fmt.Sprintf("deleting %q", key))()
 	return s.store.Delete(ctx, key)
 }
+
+func (s watchedStore) List(ctx context.Context, prefix string) ([]string, error) {
+	defer s.watch.begin(fmt.Sprintf("listing %q", prefix))()
+	return s.store.List(ctx, prefix)
+}
