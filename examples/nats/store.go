@@ -58,7 +58,7 @@ const noField = "none"
 const valuePrefix = "value:"
 
 // readScript runs the command ARGV[1...] on the hash, but fails on a replica. A replica would answer a plain HGET or HKEYS with
-// what may be an old state, and a node that restarts would lack its latest entries.
+// what may be an old state, and a node that restarts would miss its latest entries.
 const readScript = `
 redis.call('HDEL', KEYS[1], '` + noField + `')
 return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))`

@@ -19,7 +19,7 @@ const (
 	listOmitsRule    = "It must omit each key that is absent throughout the call."
 	listPagesRule    = "List must return all matching keys, however many pages a server needs for them."
 	listFailsRule    = "If it cannot complete, it must return an error."
-	listEmptyRule    = "A lack of matching keys is not an error."
+	listEmptyRule    = "An empty result is not an error."
 	listPrefixRule   = "It must match the prefix as strings.HasPrefix does: byte by byte, without wildcards, and so that the empty " +
 		"prefix matches every key."
 )

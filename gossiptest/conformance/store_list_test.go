@@ -127,7 +127,7 @@ type brokenList struct {
 
 var brokenLists = []brokenList{
 	{"list", "returns nothing", includesRule, firstPage(0)},
-	{"list", "fails without a match", "A lack of matching keys", listing(func(ctx context.Context, s baseStore, prefix string) ([]string, error) {
+	{"list", "fails without a match", "An empty result", listing(func(ctx context.Context, s baseStore, prefix string) ([]string, error) {
 		if keys, err := s.List(ctx, prefix); len(keys) > 0 {
 			return keys, err
 		}
