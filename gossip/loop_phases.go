@@ -47,13 +47,14 @@ func (l *loop) start(cfg core.Config) {
 	slow := l.jobs.After(slowStoreTimeout, func() {
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "store is slow to load; the node cannot join until it is loaded"})
 	})
+	end := l.store.WatchLoad()
 	l.jobs.Background("read from the store", func() (err error) {
 		last, err = l.store.Load(l.jobs.Context, cfg.Instance)
 		return err
 	}, func(err error) {
 		slow.Stop()
-		if err != nil {
-			l.fail(fmt.Errorf("start node: %w", l.store.ExplainLoad(err)))
+		if err = end(err); err != nil {
+			l.fail(fmt.Errorf("start node: %w", err))
 			return
 		}
 		l.begin(last, cfg)

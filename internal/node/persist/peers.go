@@ -43,6 +43,7 @@ type Peers struct {
 	forgotten    bool // whether storedPeersWindow has passed since the first link
 
 	lastRun   peerSet       // the value that the previous run left in the Store
+	reader    *watchdog     // makes the reads of lastRun
 	reading   readState     // the progress of the read of lastRun
 	readPause time.Duration // the delay after the latest failure of that read, or 0
 	dueAt     int64         // monotonic time at which peersReadDelay ends, or 0

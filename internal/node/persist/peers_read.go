@@ -44,10 +44,12 @@ func (p *Peers) read() {
 		return
 	}
 	var peers peerSet
-	store := newGuardedStore(p.cfg) // a write may be using p.store
-	slow := p.cfg.Jobs.After(watchInterval, func() {
-		p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: readFailed, Err: fmt.Errorf("%w: Store.Get has not returned", ErrOverdue)})
-	})
+	if p.reader == nil { // a write may be using p.store
+		w := newWatchdog(p.cfg)
+		p.reader = &w
+	}
+	store := p.reader.store
+	p.reader.watch()
 	p.cfg.Jobs.Background("read peers from the store", func() error {
 		return infodb.ReadValue(p.cfg.Jobs.Context, store, peersKey, func(value []byte) (err error) {
 			if peers, err = decodePeers(value); err != nil {
@@ -56,7 +58,7 @@ func (p *Peers) read() {
 			return err
 		})
 	}, func(err error) {
-		slow.Stop()
+		p.reader.unwatch(err)
 		err = store.explain(err)
 		if err != nil {
 			p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: readFailed, Err: err})

@@ -24,9 +24,8 @@ func TestFailedReadFailsLoad(t *testing.T) {
 		{`incarnation`, errBroken},
 		{`node`, errBroken},
 		{`infos(\.copy)?$`, errBroken},
-		{`infos\.\d`, errBroken},
+		{`\.log\.`, errBroken},
 		{`.`, storage.ErrDamaged},
-		{`infos`, storage.ErrDamaged},
 	} {
 		withHost(t, func(h *host) {
 			h.cfg.KeepNodeID = true
@@ -150,18 +149,12 @@ func TestProblemsAtStart(t *testing.T) {
 		{name: "damaged chunk", log: []string{loaded, "skipped unreadable"}, errors: 1, rewrites: 1, before: func(h *host) {
 			h.seed("k1=1")
 			h.seed("k2=1")
-			h.values[fmt.Sprint("gossip.infos.", h.first)] = []byte("damaged")
+			h.values[h.firstChunk()] = []byte("damaged")
 		}},
 		{name: "legacy chunk", log: []string{loaded}, rewrites: 1, before: func(h *host) {
-			h.seed()
 			body := h.record("k=1").Body()
 			header := fmt.Appendf(nil, "grapevine infos 1 %d\n", time.Now().UnixNano())
-			h.values[fmt.Sprint("gossip.infos.", h.first)] = wire.AppendInfo(header, &body, 1, 0, 1)
-		}},
-		{name: "full store without its index", log: []string{loaded, "cannot clean up"}, before: func(h *host) {
-			h.seed("k=1")
-			delete(h.values, "gossip.infos")
-			h.failPuts(errBroken)
+			h.values["gossip.infos.1"] = wire.AppendInfo(header, &body, 1, 0, 1)
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

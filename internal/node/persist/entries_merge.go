@@ -1,106 +1,83 @@
 package persist
 
 import (
-	"context"
 	"log/slog"
 	"maps"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// This file compares the entries of a running node with those in its Store, and gives each side the records that it is missing.
+// This file gives a running node the entries that another process has stored.
 
 // mergeBatch is the number of records that the core gets in one step.
 const mergeBatch = 1 << 10
 
 // findings are the results of a write that concern the loop, whether or not the write has succeeded.
 type findings struct {
-	events     []nodelog.Event
-	hasClaimed bool
-
-	// The remaining fields are set if the write has read the log again.
-	hasReloaded bool
-	isUntidy    bool           // whether parts of the log are damaged, or are legacy chunks
-	newer       *unmerged      // the records that the core is missing
-	lacking     []*core.Record // the records that the Store is missing, unless the write has appended them
+	events       []nodelog.Event
+	needsRewrite bool           // see infodb.Contents
+	newer        *unmerged      // the records that the core may be missing, or nil if the write has read none
+	unrestored   []*core.Record // the records to add to Entries.unrestored
 }
 
-// A difference summarizes a reload for the log.
-type difference struct {
-	found          *findings
-	newer, lacking int
-	lost           int // the entries that the node has restored from the Store, but that are no longer there
+// problemsOf counts the problems of found, and returns the events for the log. Any goroutine may call it.
+func (s *Entries) problemsOf(found infodb.Contents) (events []nodelog.Event) {
+	for _, err := range found.Damaged {
+		events = append(events, nodelog.Event{Level: slog.LevelError, Text: "skipped unreadable persisted entries", Err: err})
+	}
+	if found.Foreign != nil {
+		events = append(events, nodelog.Event{Level: slog.LevelError, Err: found.Foreign,
+			Text: "another node has used the store too, and this one ignores its entries"})
+	}
+	s.cfg.Errors.Add(uint64(len(events)))
+	return events
 }
 
-func (d difference) report(level slog.Level, text string) {
-	d.found.events = append(d.found.events, nodelog.Event{Level: level, Text: text, Args: []any{"loaded", d.newer, "unstored", d.lacking}})
-}
-
-// reload reads the log again, and compares its records with the node's by their timestamps. It turns b into an append of those that
-// the Store is missing. isTakeover is as for infodb.DB.Reload.
-func (b *batch) reload(ctx context.Context, isTakeover bool) (difference, error) {
+// adopt makes b preserve the records that it has read, and leaves them for the loop.
+func (b *batch) adopt(found infodb.Contents) {
 	s := b.s
-	db, contents, err := s.db().Reload(ctx, s.cfg.Jobs.Now, isTakeover)
-	if err != nil {
-		return difference{}, err
-	}
-	if err := b.refreshOthers(ctx); err != nil {
-		return difference{}, err
-	}
-	// The changes include deletions that the core may have garbage-collected during a lockout.
-	own := b.allStored(slices.Concat(b.recs, b.others))
-	// Descriptors are refreshed all the time, so only those that have changed or are missing get appended.
-	lacking := slices.DeleteFunc(b.recs, func(rec *core.Record) bool { return !syskeys.IsReserved(rec.Key()) })
+	s.found.events = append(s.found.events, s.problemsOf(found)...)
+	s.found.needsRewrite = s.found.needsRewrite || found.NeedsRewrite
 	newer := &unmerged{byKey: make(map[string]*core.Record)}
+	for _, rec := range found.Records {
+		switch key := rec.Key(); {
+		case len(s.cfg.KeepInfos) == 0 && !syskeys.IsBan(key):
+			s.found.unrestored = append(s.found.unrestored, rec)
+		case syskeys.IsReserved(key), s.cfg.IsOwnBan(key):
+		default:
+			if rec = restorable(rec, s.cfg.NodeID.Load()); rec != nil {
+				newer.byKey[key] = rec
+			}
+		}
+	}
+	if len(newer.byKey) == 0 {
+		return
+	}
+	s.found.events = append(s.found.events, nodelog.Event{Level: slog.LevelInfo,
+		Text: "loaded entries that were stored after the start", Args: []any{"loaded", len(newer.byKey)}})
 	b.unmerged.addTo(newer.byKey)
-	for _, rec := range contents.Records {
-		mine := own[rec.Key()]
-		if syskeys.IsReserved(rec.Key()) || mine != nil && isEquivalent(mine, rec) {
-			delete(own, rec.Key())
-			continue
-		}
-		rec = restorable(rec, s.cfg.NodeID.Load())
-		switch {
-		case rec == nil, s.cfg.IsOwnBan(rec.Key()):
-		case mine == nil && rec.State != wire.Live && rec.DeletedAt() <= b.collected: // the core may have garbage-collected it
-		case mine == nil, core.Wins(rec, mine):
-			newer.byKey[rec.Key()] = rec
-			delete(own, rec.Key())
-		}
-	}
-	d := difference{found: &s.found, newer: len(newer.byKey), lacking: len(own)}
-	for _, rec := range own {
-		if rec.From == core.FromBase && rec.State == wire.Live && rec.TTL() == 0 {
-			d.lost++
-		}
-	}
-	s.current.Store(db)
 	newer.queue = sortedByKey(newer.byKey)
-	b.recs, b.unmerged = lastPerKey(append(lacking, sortedByKey(own)...)), newer
-	b.isRewrite, b.isRetry = false, false
-	s.found.hasReloaded, s.found.newer, s.found.lacking = true, newer, b.recs
-	s.found.isUntidy = len(contents.Damaged) > 0 || contents.HasLegacy
-	return d, nil
+	b.unmerged, s.found.newer = newer, newer
 }
 
-// refreshOthers sets b.others to the current result of Entries.others. The last write already has it.
-func (b *batch) refreshOthers(ctx context.Context) error {
-	if b.isFinal {
-		return nil
+// withNewest returns recs, after adding each of more unless the record of its key wins. It modifies neither argument.
+func withNewest(recs, more []*core.Record) []*core.Record {
+	if len(more) == 0 {
+		return recs
 	}
-	reply := make(chan []*core.Record, 1)
-	b.s.cfg.Jobs.Post(func() { reply <- b.s.others() })
-	select {
-	case b.others = <-reply:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
+	byKey := make(map[string]*core.Record, len(recs)+len(more))
+	for _, rec := range slices.Concat(recs, more) {
+		if other := byKey[rec.Key()]; other == nil || !core.Wins(other, rec) {
+			byKey[rec.Key()] = rec
+		}
 	}
+	return sortedByKey(byKey)
 }
 
 // isEquivalent reports whether a node that restored either of two records of a key would show the same.
@@ -111,8 +88,8 @@ func isEquivalent(a, b *core.Record) bool {
 	return a.State != wire.Live || max(a.Expires(), b.Expires())-min(a.Expires(), b.Expires()) <= jobs.ClockJump
 }
 
-// corrections returns the records to append to a Store that holds the records intact, so that it holds the records own. Unlike in a
-// reload, the node is always right, because the Store can only have gone back in time. corrections modifies own.
+// corrections returns the records to append to a Store that holds the records intact, so that it holds the records own. The node is
+// always right, because it has seen all that the Store holds. corrections modifies own.
 func (b *batch) corrections(own map[string]*core.Record, intact []*core.Record, now core.Now) []*core.Record {
 	for _, rec := range intact {
 		key := rec.Key()
@@ -138,19 +115,20 @@ func (s *Entries) noteFindings() {
 	for _, e := range found.events {
 		s.cfg.Log.Report(e)
 	}
-	if found.hasClaimed {
-		s.noteClaim()
-	}
-	if !found.hasReloaded {
+	s.rewrite = s.rewrite || found.needsRewrite
+	s.unrestored = withNewest(s.unrestored, found.unrestored)
+	if found.newer == nil {
 		return
 	}
-	// The comparison has done the work of any rewrite that was required.
-	s.isUntidy = s.isUntidy || s.rewriting || found.isUntidy
-	s.rewriting, s.isLost = false, false
-	s.writing, s.unmerged = append(s.writing, found.lacking...), found.newer
+	s.unmerged = found.newer
 	for key := range found.newer.byKey {
-		if !s.persists(key) {
-			s.formerKeys[key] = true
+		if s.persists(key) {
+			continue
+		}
+		s.formerKeys[key] = true
+		if rec := s.cfg.Core().Record(key); rec != nil { // the node has it from a peer, and Note has passed over it
+			s.count(rec)
+			s.changed = append(s.changed, rec)
 		}
 	}
 }

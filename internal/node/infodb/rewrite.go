@@ -1,0 +1,162 @@
+package infodb
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// Rewrite replaces all segments that the DB has seen with the records in all.
+//
+// It replaces the segments in steps, oldest first. Each step is complete in itself, and stores about as much as it replaces. So an
+// interrupted rewrite leaves nothing to clean up, and a full store needs room for only one step.
+func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Record) (err error) {
+	if db.problem != nil {
+		return db.problem
+	}
+	defer func() {
+		if db.isFull() && !note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
+			db.keepSpare(ctx) // before appends take its room
+		}
+	}()
+	began, attempted := db.clock().Mono, db.last.n
+	limit := db.chunkSize
+	if db.MayBeFull(note) {
+		limit = min(limit, db.Size()/(2*spareShare))
+	}
+	parts, rest, err := db.plan(ctx, all, limit)
+	if err != nil {
+		return err
+	}
+
+	w, size := &write{Note: note, replaces: make(set), mayUseSpare: true, isStep: true}, 0
+	flush := func() error {
+		if err := db.write(ctx, w); err != nil {
+			return err
+		}
+		if db.wasFull && db.fullAt >= began {
+			db.freeRoom(ctx, math.MaxInt) // spares the next step a failure
+		}
+		w, size = &write{Note: note, replaces: make(set), mayUseSpare: true, isStep: true}, 0
+		return nil
+	}
+	for _, p := range parts {
+		if size > 0 && size+p.size > limit {
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+		w.recs, size = append(w.recs, p.recs...), size+p.size
+		w.replaces.addAll(p.segments)
+	}
+	if len(rest) > 0 && len(parts) > 0 && db.MayBeFull(note) {
+		// The new keys must not take the room of the spare, or the store could never be compacted again.
+		if err := flush(); err != nil {
+			return err
+		}
+		db.keepSpare(ctx)
+		w.mayUseSpare = false
+	}
+
+	// Only now that all records are stored is it safe to replace the segments whose contents the DB has not looked at.
+	w.recs, w.isStep, w.endsRecovery = append(w.recs, rest...), false, true
+	w.replaces = union(w.replaces, db.former, db.orphans)
+	w.replaces.addSpan(db.last.run, span{1, attempted}) // includes the failed calls of Put, which may yet take effect
+	if err := db.write(ctx, w); err != nil {
+		return err
+	}
+	db.unrepaired = nil
+	clear(db.failed)
+	return nil
+}
+
+// A part is the smallest unit of a rewrite: some segments, and the records that must be stored in order to replace them.
+type part struct {
+	segments set
+	recs     []*core.Record
+	size     int // of recs, in bytes
+}
+
+// plan divides a rewrite into parts, which must be stored in order. It also returns the records of all that are in no part, because the
+// store does not have their keys. If all records fit into limit bytes, they form one part.
+//
+// A key goes with the last segment that has it, provided that each of its segments has seen the one before. Otherwise the record that
+// wins may be in an earlier segment, so the key goes with that one. If the node no longer has the key, such concurrent segments form
+// one part, because the first may hold the garbage-collected tombstone of a value in the second.
+func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
+	size := 0
+	for _, rec := range all {
+		if size += rec.Size(); size > limit {
+			break
+		}
+	}
+	if size <= limit {
+		return []part{{segments: union(db.seen), recs: sortedByKey(all), size: size}}, nil, nil
+	}
+
+	type holder struct {
+		index        int32 // of the segment that the key goes with
+		isConcurrent bool
+	}
+	var (
+		frame    = newFrame()
+		segments []*segment
+		kept     = make(map[*core.Record]holder, len(all))
+		dropped  = make(map[string]holder)
+		recs     = make([][]*core.Record, len(db.live)) // the records that have gone with each segment at some point
+		joins    = make([]int, len(db.live))            // the last segment that must be in the same part as each
+	)
+	for i, live := range oldestFirst(db.live) {
+		s, err := db.readSegment(ctx, live.at.id)
+		segments = append(segments, s)
+		move := func(h holder, isKnown bool) holder {
+			if !isKnown || !h.isConcurrent && (int(h.index) == i || s.saw(segments[h.index])) {
+				return holder{index: int32(i)}
+			}
+			return holder{h.index, true}
+		}
+		if err == nil {
+			err = eachKey(s, &frame, func(key string) {
+				if rec := all[key]; rec != nil {
+					h, isKnown := kept[rec]
+					moved := move(h, isKnown)
+					if kept[rec] = moved; !isKnown || moved.index != h.index {
+						recs[i] = append(recs[i], rec)
+					}
+					return
+				}
+				h, isKnown := dropped[key]
+				h = move(h, isKnown)
+				dropped[strings.Clone(key)], joins[h.index] = h, i
+			})
+			s.chunk = nil
+		}
+		if db.noteRead(live.at.id, err); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	end := -1 // the last segment of the current part
+	for i, s := range segments {
+		if i > end {
+			parts = append(parts, part{segments: make(set)})
+		}
+		end = max(end, i, joins[i])
+		held := slices.DeleteFunc(recs[i], func(rec *core.Record) bool { return int(kept[rec].index) != i })
+		p := &parts[len(parts)-1]
+		p.segments.add(s.id)
+		p.recs, p.size = append(p.recs, held...), p.size+sizeOf(held)
+	}
+	if len(kept) < len(all) {
+		for _, rec := range all {
+			if _, ok := kept[rec]; !ok {
+				rest = append(rest, rec)
+			}
+		}
+		slices.SortFunc(rest, compareKeys)
+	}
+	return parts, rest, nil
+}

@@ -1,0 +1,172 @@
+package infodb
+
+import (
+	"context"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// This file makes room in a full store. No error says that a store is full, and Put also fails during a failover, which is the worst
+// time to delete garbage early. A DB therefore believes it only once a deletion has cured a Put that kept failing.
+
+const (
+	// fullFor is how long the DB believes that the store is full.
+	fullFor = 10 * time.Minute
+
+	// earlyDelay stands in for garbageDelay while the DB only suspects it. A replica may be ten seconds behind.
+	earlyDelay = 12 * time.Second
+
+	// The spare is a value without meaning, whose key ends in its size. It keeps the room for one step of a rewrite, and takes
+	// 1/spareShare of the size of the entries until it is large enough for any step.
+	sparePrefix = "gossip.spare."
+	spareShare  = 12
+)
+
+// room is the state of a DB that concerns a full store.
+type room struct {
+	failures int   // the writes that have failed since the last one that has succeeded
+	wasFull  bool  // whether a deletion has ever cured a Put
+	fullAt   int64 // the monotonic time at which that last happened
+
+	spares      []int // the sizes of the spares in the store, sorted; there is normally at most one
+	spareAt     int64 // the monotonic time before which no spare is stored, because that has failed
+	sizeAtCheck int   // the result of Size at the last Refresh
+}
+
+func (db *DB) isFull() bool { return db.wasFull && db.since(db.fullAt) < fullFor }
+
+// MayBeFull reports whether a failure of a write with the given note may be due to a full store. A Rewrite could then make room.
+func (db *DB) MayBeFull(note Note) bool {
+	return db.isFull() || db.failures > 1 || db.failures > 0 && note.IsFinal
+}
+
+// AppendToFull is like Append, for a store that may be full. It merges the tail, even in the room of the spare. That is cheap, and suffices
+// if a few keys keep changing. hasRoom reports whether it has. Otherwise a Rewrite must follow before appends fill the store for good.
+func (db *DB) AppendToFull(ctx context.Context, note Note, recs []*core.Record) (isStored, hasRoom bool) {
+	if db.problem != nil || db.unrepaired != nil || len(db.tail.ids) < 2 || sizeOf(recs) > db.tailSize/4 {
+		return false, false
+	}
+	if db.mergeTail(ctx, note, recs, true) != nil {
+		return false, false
+	}
+	if !note.IsFinal {
+		db.keepSpare(ctx)
+	}
+	return true, len(db.spares) > 0 || note.IsFinal
+}
+
+// RetryWithRoom makes room for a write of another key of the node, which has failed with err. It calls attempt after each try, and
+// returns the last error, or nil if an attempt has succeeded.
+func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error) error {
+	if db.problem != nil || len(db.garbage)+len(db.spares) == 0 {
+		return err
+	}
+	return db.retryWithRoom(ctx, err, true, attempt)
+}
+
+func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, attempt func() error) error {
+	hasAny := len(db.garbage) > 0 || db.hasNewGarbage || mayUseSpare && len(db.spares) > 0
+	if !hasAny || !mayRepeat(ctx, err) {
+		return err
+	}
+	if err = attempt(); err == nil { // the store is unreliable rather than full
+		return nil
+	}
+	for limit := 64; mayRepeat(ctx, err); limit *= 2 {
+		if !db.freeRoom(ctx, limit) && !(mayUseSpare && db.isIntact && db.deleteSpares(ctx, 0)) {
+			break
+		}
+		if err = attempt(); err == nil {
+			db.wasFull, db.fullAt = true, db.clock().Mono
+		}
+	}
+	return err
+}
+
+// freeRoom deletes up to limit replaced segments before they are due, and reports whether it has deleted any.
+func (db *DB) freeRoom(ctx context.Context, limit int) bool {
+	if !db.relist(ctx) || len(db.garbage) == 0 {
+		return false
+	}
+	if isDone, _ := db.readBack(ctx, func() bool { return true }); !isDone {
+		return false
+	}
+	n := 0
+	for n < limit && len(db.garbage) > 0 && (db.isFull() || db.since(db.garbage[0].replacedAt) >= earlyDelay) && db.deleteFirst(ctx) {
+		n++
+	}
+	return n > 0
+}
+
+// spareSize returns the size of the spare for entries of the given size, or 0.
+func (db *DB) spareSize(size int) int {
+	if size/spareShare < db.minSpare {
+		return 0
+	}
+	return min(size/spareShare, db.chunkSize+db.chunkSize/128)
+}
+
+// wantsSpare reports whether the spares are far from right for entries of the given size.
+func (db *DB) wantsSpare(size int) bool {
+	want, have := db.spareSize(size), 0
+	if len(db.spares) > 0 {
+		have = db.spares[len(db.spares)-1]
+	}
+	isSmall := 2*want > 3*have || want > have && want >= db.chunkSize && have < db.chunkSize
+	return (isSmall || have > 4*max(size/spareShare, 1)) && db.clock().Mono >= db.spareAt
+}
+
+// keepSpare stores a spare of the right size, if it can, and deletes the others.
+func (db *DB) keepSpare(ctx context.Context) {
+	want := db.spareSize(db.Size())
+	if len(db.spares) > 0 && !db.wantsSpare(db.Size()) {
+		return
+	}
+	if want > 0 && !slices.Contains(db.spares, want) {
+		if db.isFull() && len(db.spares) == 0 {
+			db.freeRoom(ctx, math.MaxInt)
+		}
+		value := make([]byte, want)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it cannot fail, and a store cannot compress the result
+		if db.store.Put(ctx, sparePrefix+strconv.Itoa(want), value) != nil {
+			db.spareAt = db.clock().Mono + int64(garbageDelay)
+			return
+		}
+		db.spares = append(db.spares, want)
+	}
+	db.deleteSpares(ctx, want)
+	if len(db.spares) > min(want, 1) {
+		db.spareAt = db.clock().Mono + int64(garbageDelay)
+	}
+}
+
+// deleteSpares deletes the spares other than that of the size keep, and reports whether it has deleted any.
+func (db *DB) deleteSpares(ctx context.Context, keep int) bool {
+	before := len(db.spares)
+	db.spares = slices.DeleteFunc(db.spares, func(size int) bool {
+		return size != keep && db.store.Delete(ctx, sparePrefix+strconv.Itoa(size)) == nil
+	})
+	slices.Sort(db.spares)
+	if len(db.spares) < before {
+		db.spareAt = 0
+	}
+	return len(db.spares) < before
+}
+
+// noteSpares sets db.spares from the keys of a listing.
+func (db *DB) noteSpares(keys []string) {
+	db.spares = db.spares[:0]
+	for _, key := range keys {
+		size, err := strconv.Atoi(strings.TrimPrefix(key, sparePrefix))
+		if err == nil && size > 0 && key == sparePrefix+strconv.Itoa(size) {
+			db.spares = append(db.spares, size)
+		}
+	}
+	slices.Sort(db.spares)
+}
