@@ -67,7 +67,7 @@ type fullDisk struct {
 }
 
 func (d *fullDisk) Put(ctx context.Context, key string, value []byte) error {
-	if strings.HasPrefix(key, "gossip.infos") && !d.hasRoom.Load() {
+	if strings.HasPrefix(key, "gossip.log.") && !d.hasRoom.Load() {
 		return errors.New("no space left on device")
 	}
 	return d.Store.Put(ctx, key, value)

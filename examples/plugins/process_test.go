@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
-	"sync"
 	"testing"
 	"time"
 
@@ -39,8 +38,7 @@ const (
 type request struct {
 	Op    op
 	Key   string
-	Value string        // empty for a deletion
-	Wait  time.Duration // how long a write goes on waiting if the node cannot use its store
+	Value string // empty for a deletion
 }
 
 type response struct {
@@ -114,26 +112,10 @@ func respond(ctx context.Context, node *grapevine.Node, req request) (res respon
 	return res
 }
 
-// writeStored waits until a write is stored. It gives up only if the node reports that it cannot use its store. With a
-// plain deadline, a write that is merely slow would go on in the background, and race with the test's next write.
+// writeStored waits until a write is stored. It gives up before the test gives up on the process.
 func writeStored(ctx context.Context, node *grapevine.Node, req request) error {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	defer wg.Wait()
+	ctx, cancel := context.WithTimeout(ctx, patience/2)
 	defer cancel()
-	wg.Go(func() {
-		const interval = 100 * time.Millisecond
-		for delay := max(req.Wait, interval); ctx.Err() == nil; delay = interval {
-			select {
-			case <-ctx.Done():
-			case <-time.After(delay):
-				if node.Status().StoreError != nil {
-					cancel()
-				}
-			}
-		}
-	})
-
 	opts := &gossip.WriteOptions{Stored: true}
 	if req.Value == "" {
 		return node.Delete(ctx, req.Key, opts)
@@ -221,7 +203,7 @@ func (p *process) await(t *testing.T, timeout time.Duration) response {
 func (p *process) call(t *testing.T, req request) response {
 	t.Helper()
 	check(t, p.requests.Encode(req))
-	return p.await(t, req.Wait+patience)
+	return p.await(t, patience)
 }
 
 // read returns the entries that the node has under keyPrefix.

@@ -36,7 +36,9 @@ func withCopiedVolume(t *testing.T, f func(t *testing.T, original *gossip.Gossip
 		time.Sleep(time.Minute)
 		f(t, original, func() *gossip.Gossip {
 			clone := new(storage.Memory)
-			for _, key := range []string{"gossip.node", "gossip.node.copy", "gossip.incarnation"} {
+			keys, err := volume.List(t.Context(), "gossip.self.") // the ID and the incarnation
+			must(t, err)
+			for _, key := range keys {
 				value, err := volume.Get(t.Context(), key)
 				must(t, err)
 				must(t, clone.Put(t.Context(), key, value))

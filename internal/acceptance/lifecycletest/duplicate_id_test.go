@@ -21,7 +21,9 @@ import (
 func cloneStore(t *testing.T, from *storage.Memory) storage.Store {
 	t.Helper()
 	to := new(storage.Memory)
-	for _, key := range []string{"gossip.incarnation", "gossip.peers"} {
+	keys, err := from.List(t.Context(), "gossip.self.")
+	nodetest.Must(t, err)
+	for _, key := range append(keys, "gossip.peers") {
 		value, err := from.Get(t.Context(), key)
 		if errors.Is(err, storage.ErrNotFound) {
 			continue

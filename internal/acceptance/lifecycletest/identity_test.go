@@ -237,13 +237,13 @@ func TestDuplicatePersistedIDFoundLater(t *testing.T) {
 		if !parts[1-lost].Up || !errors.Is(parts[lost].Err, gossip.ErrDuplicateNodeID) {
 			t.Fatalf("the nodes stopped with %v and %v, want one ErrDuplicateNodeID", parts[0].Err, parts[1].Err)
 		}
-		if id, err := stores[lost].Get(t.Context(), "gossip.node"); err != nil || string(id) == "7" {
-			t.Errorf("the node that has lost its ID will start with %s, %v", id, err)
-		}
 		next := nodetest.Launch(t, nodetest.PersistentIDConfig(net, "next", &stores[lost]))
 		pass(time.Minute)
 		if !next.Up || !parts[1-lost].Up {
 			t.Errorf("the nodes stopped with %v and %v, want both to run", next.Err, parts[1-lost].Err)
+		}
+		if id, n := next.GetNodeID(), next.Log.Count("duplicate node ID"); id == 7 || n > 0 {
+			t.Errorf("the node that has lost its ID runs with ID %d after %d conflicts, want a new ID from the start", id, n)
 		}
 	})
 }

@@ -96,7 +96,7 @@ func TestBlockedCallbackDoesNotHideStoreError(t *testing.T) {
 		var memory storage.Memory
 		full := errors.New("disk full")
 		put := func(ctx context.Context, key string, value []byte) error {
-			if strings.HasPrefix(key, "gossip.infos") {
+			if strings.HasPrefix(key, "gossip.log.") {
 				return full
 			}
 			return memory.Put(ctx, key, value)

@@ -99,6 +99,7 @@ var rows = []row{
 		also: map[kind]string{nilResult: "must return storage.ErrNotFound"}},
 	{name: "storage.Store.Put", called: "Store.Put", stuck: "store", hasError: true},
 	{name: "storage.Store.Delete", called: "Store.Delete", stuck: "store", hasError: true},
+	{name: "storage.Store.List", called: "Store.List", stuck: "store", hasError: true},
 
 	{name: "slog.Handler.Enabled", called: "Config.Logger", stuck: "Logger"},
 	{name: "slog.Handler.Handle", called: "Config.Logger", stuck: "Logger", hasError: true, ignored: []kind{fails, nilError, wrappedNil}},

@@ -15,11 +15,12 @@ type adapter struct{ *grapevine.Node }
 
 // startAdapter is a startFunc.
 func startAdapter(ctx context.Context, cfg nodeConfig) (node, error) {
+	persist := keyPrefix + cfg.persists
 	n, err := grapevine.Start(ctx, grapevine.Config{
 		Cluster:   "any", // Configure replaces it, because only gossip.Config may name no cluster
 		Name:      cfg.name,
 		Store:     cfg.store,
-		Persist:   []string{keyPrefix},
+		Persist:   []string{persist},
 		Transport: cfg.transport,
 		Resolvers: cfg.resolvers,
 		Clock:     cfg.clock,
@@ -33,6 +34,8 @@ func startAdapter(ctx context.Context, cfg nodeConfig) (node, error) {
 			c.Timers.TombstoneTTL = cfg.tombstoneTTL
 			c.Limits.Infos = cfg.maxInfos
 			c.Limits.Tombstones = cfg.maxTombstones
+			c.Limits.Bytes = cfg.maxBytes
+			c.Limits.Value = cfg.maxValue
 		},
 	})
 	if err != nil {
@@ -42,7 +45,7 @@ func startAdapter(ctx context.Context, cfg nodeConfig) (node, error) {
 }
 
 func (a adapter) apply(ctx context.Context, c change, isStored bool) error {
-	opts := &gossip.WriteOptions{TTL: c.ttl, Stored: isStored}
+	opts := &gossip.WriteOptions{TTL: c.ttl, Version: c.version, Repair: c.isRepair, Stored: isStored}
 	if c.isDeletion() {
 		return a.Delete(ctx, keyPrefix+c.key, opts)
 	}
@@ -61,3 +64,5 @@ func (a adapter) has(key string) bool {
 	_, err := a.GetInfo(keyPrefix + key)
 	return err == nil
 }
+
+func (a adapter) storeErrors() uint64 { return a.Stats().StoreErrors }

@@ -13,7 +13,7 @@ import (
 
 // TestCorrectStoreRaisesNoAlarm runs one process at a time on a store that keeps its contract, but is slow, fails, fills up, and
 // applies failed writes late. The processes crash, and have new addresses and stepped clocks. None of them may believe that
-// another one uses the store, and no confirmed write may be lost.
+// another node uses the store, and no confirmed write may be lost.
 func TestCorrectStoreRaisesNoAlarm(t *testing.T) {
 	t.Parallel()
 	const parts = 4 // subtests that run in parallel
@@ -79,7 +79,6 @@ func (s *succession) play() error {
 			_ = p.close() // falseAlarm checks the result
 		}
 		p.crash()
-		<-p.ended
 		if err := p.falseAlarm(); err != nil {
 			return err
 		}
@@ -131,9 +130,11 @@ func (s *succession) write(p *process) {
 	}
 }
 
-// falseAlarm returns an error if a process that has ended has ever reported another process, or a store that breaks its contract.
+// falseAlarm waits for the process to end. It returns an error if the process has reported another node, or a store that breaks its
+// contract.
 func (p *process) falseAlarm() error {
-	for _, text := range []string{refusalText, takeoverText, "has lost", "had lost", "did not show", "stalled"} {
+	<-p.ended
+	for _, text := range []string{"another node", "has lost", "had lost", "did not show", "stalled"} {
 		if lines := p.logged(text); len(lines) > 0 {
 			return fmt.Errorf("%s has logged %.400s, want no line with %q", p.addr, lines[0], text)
 		}

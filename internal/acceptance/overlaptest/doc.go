@@ -11,15 +11,13 @@
 //
 // TestOverlaps plays random overlaps of the kinds that search_test.go lists, and checks these promises:
 //
-//   - No entry from before the overlap is lost, and no deletion from before the overlap is undone.
-//   - The survivor stores again within two minutes, once it is alone with a store that answers promptly. It then loses no
-//     write that it confirms, and the store holds every entry that it shows.
-//   - A calm deploy loses no confirmed write, unless both processes have found one key missing and then stored it, each with its
-//     next call. The other kinds together lose at most 0.5% of the writes that were confirmed during the overlap.
-//   - The processes never all stop, and two that both stay do not take turns forever.
+//   - No confirmed write is lost, and no confirmed deletion is undone, whether it was made before, during or after the overlap.
+//     The one exception is a write that the previous release confirms after the upgrade has begun.
+//   - A process stores again within two minutes of each fault, and the store then holds every entry that it shows.
+//   - The processes never all stop.
 //
 // The other tests aim at one situation each. Many of them repeat it with a fault at each call of the store.
-// TestCorrectStoreRaisesNoAlarm checks that a process which is alone never believes otherwise.
+// Some have only one process, whose store is full, fails over, or never answers a call.
 //
 // # Running the tests
 //

@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
-// This file has the takeovers in which either process suffers a fault, a stall or a stop at each of its calls of the store.
+// This file has the deploys in which either process suffers a fault, a stall or a stop at each of its calls of the store.
 
 // A mishap is a series of equal faults of consecutive calls.
 type mishap struct {
@@ -27,6 +27,7 @@ func mishaps() []mishap {
 		{name: "lands_very_late", fault: fault{outcome: landsLate, lateBy: 45 * time.Second}, calls: 3},
 		{name: "stalls", fault: fault{stall: 55 * time.Second}, calls: 1},
 		{name: "times_out", fault: fault{stall: 70 * time.Second, outcome: fails}, calls: 1},
+		{name: "hangs", fault: fault{outcome: hangs}, calls: 1},
 		{name: "crashes", fault: fault{outcome: crashes}, calls: 1},
 		{name: "crashes_after_effect", fault: fault{outcome: crashesAfterEffect}, calls: 1},
 	}
@@ -45,8 +46,8 @@ func (m mishap) at(tg *target, next fault) injector {
 	}
 }
 
-// TestSurvivorFaultAtEveryCall begins a mishap at each call of the survivor, from its discovery of the other's writes to the
-// end of the takeover. The survivor then goes on, or crashes at its next call. Nothing that was confirmed may be lost, and the
+// TestSurvivorFaultAtEveryCall begins a mishap at each call of the survivor, from its discovery of the other's writes until it
+// is idle. The survivor then goes on, or crashes at its next call. Nothing that was confirmed may be lost, and the
 // survivor or its replacement must store again.
 func TestSurvivorFaultAtEveryCall(t *testing.T) {
 	t.Parallel()
@@ -84,7 +85,7 @@ func TestSurvivorFaultAtEveryCall(t *testing.T) {
 	}
 }
 
-// TestSurvivorStopsAtEveryCall stops the survivor at each call of its wait and its takeover. That call may also hang. The stop
+// TestSurvivorStopsAtEveryCall stops the survivor at each call after the other process has gone. That call may also hang. The stop
 // must not take long, and may return nil only if the store has the queued writes.
 func TestSurvivorStopsAtEveryCall(t *testing.T) {
 	t.Parallel()
@@ -110,7 +111,7 @@ func TestSurvivorStopsAtEveryCall(t *testing.T) {
 	}
 }
 
-// An activity is what the old process of a deploy does with its store while the new one waits for it.
+// An activity is what the old process of a deploy does with its store while the new one runs.
 type activity struct {
 	name     string
 	size     int  // of the entries from before the deploy
@@ -127,18 +128,22 @@ func activities() []activity {
 	}
 }
 
-// begin deploys, and makes the old process begin the activity with the given injector. The new process is about to find that
-// the store has changed. The writes that are confirmed from now on are part of the race.
-func (a activity) begin(w *world, s settings, inject injector) (old, next *process) {
+// begin makes the old process begin the activity with the given injector, and starts the new process once the target has been reached.
+// An earlier start would close the store to the previous release, which would then not get far. In an ordinary deploy, the new process
+// may also have started first.
+func (a activity) begin(w *world, s settings, tg *target, inject injector) (old, next *process) {
 	w.t.Helper()
-	old, next = w.deploy(s, a.size)
-	old.fill("small", a.appends, 100)
+	old = w.start("old", s)
+	old.load("before", 30, a.size)
+	if s.release == current && tg.number%2 == 0 {
+		next = w.start("new", pod())
+	}
+	old.fill("small", 12+a.appends, 100)
+	w.must(old.erase("before0"))
 	if a.rewrites {
 		old.load("bloat", 30, max(3*a.size, 1000))
 	}
 
-	w.ledger.enter(duringRace)
-	next.queueNew()
 	old.inject(inject)
 	if a.rewrites {
 		for i := range 30 {
@@ -153,11 +158,16 @@ func (a activity) begin(w *world, s settings, inject injector) (old, next *proce
 			}
 		}
 	})
+	tg.await(5 * time.Second)
+	if next == nil {
+		next = w.start("new", pod())
+	}
+	next.queueNew()
 	return old, next
 }
 
-// TestOtherStallsAtEveryCall stalls the old process in each call of an append, a merge or a rewrite. The stall is so long that
-// the new process takes the store over, and the call then succeeds. Both processes crash soon afterward or much later, so that
+// TestOtherStallsAtEveryCall stalls the old process in each call of an append, a merge or a rewrite. The new process writes
+// meanwhile, and the call then succeeds. Both processes crash soon afterward or much later, so that
 // neither can repair what the call has done.
 func TestOtherStallsAtEveryCall(t *testing.T) {
 	t.Parallel()
@@ -168,11 +178,10 @@ func TestOtherStallsAtEveryCall(t *testing.T) {
 				t.Run(fmt.Sprintf("%s/crash_after_%v", a.name, crashAfter), func(t *testing.T) {
 					skipLargeIfShort(t, a.size)
 					atEveryCall(t, a.sample(24), func(w *world, tg *target) {
-						old, next := a.begin(w, s, tg.suffers(fault{stall: stall}))
-						tg.await(5 * time.Second)
+						old, next := a.begin(w, s, tg, tg.suffers(fault{stall: stall, isCommitted: true}))
 						old.inject(nil)
 						end := time.Now().Add(stall + crashAfter)
-						_ = next.storeNew(stall - time.Second) // gives the takeover something to append
+						w.must(next.storeNew(patience))
 						time.Sleep(time.Until(end))
 						old.crash()
 						next.crash()
@@ -193,7 +202,7 @@ func TestOtherFaultAtEveryCall(t *testing.T) {
 			for _, m := range mishaps() {
 				t.Run(a.name+"/"+m.name, func(t *testing.T) {
 					atEveryCall(t, 6, func(w *world, tg *target) {
-						old, next := a.begin(w, s, m.at(tg, fault{}))
+						old, next := a.begin(w, s, tg, m.at(tg, fault{}))
 						time.Sleep(time.Minute)
 						old.crash()
 						time.Sleep(m.fault.lateBy)
@@ -216,8 +225,7 @@ func TestOtherStopsAtEveryCall(t *testing.T) {
 		for _, a := range activities()[1:3] {
 			t.Run(a.name, func(t *testing.T) {
 				atEveryCall(t, 12, func(w *world, tg *target) {
-					old, next := a.begin(w, s, tg.suffers(fault{}))
-					tg.await(5 * time.Second)
+					old, next := a.begin(w, s, tg, tg.suffers(fault{}))
 					old.inject(nil)
 					_ = old.shutdown() // the ledger takes nil for a confirmation
 

@@ -7,39 +7,41 @@ import (
 	"slices"
 	"sync"
 	"testing"
-)
-
-// A period says when a write was confirmed, and thereby whether it may be lost.
-type period int
-
-const (
-	beforeRace period = iota // the write must survive
-	duringRace               // another process may overwrite the write, in a race that no reading can prevent
-	afterRace                // the write must survive
+	"time"
 )
 
 // A ledger is the oracle. It knows only which writes were attempted, and which of them a call has confirmed as stored. The
 // writes of one key must not be concurrent, so the ledger needs no rule for conflicts. It is safe for concurrent use.
 //
-// In a scenario that never calls enter, every confirmed write must survive.
+// Every confirmed write must survive, with one exception. An upgrade must stop the old process first, so a write is unsafe if the
+// previous release confirms it after the current code has begun to start.
 type ledger struct {
-	mu        sync.Mutex // guards the following fields
-	period    period
-	confirmed map[string]confirmation // holds a key only if its last write was confirmed
+	mu            sync.Mutex // guards the following fields
+	isOverlapping bool
+	isUpgrading   bool
+	confirmed     map[string]confirmation // holds a key only if its last write was confirmed
 }
 
 type confirmation struct {
 	change
-	period period
+	at                      time.Time
+	isOverlapping, isUnsafe bool
 }
 
 func newLedger() *ledger { return &ledger{confirmed: make(map[string]confirmation)} }
 
-// enter sets the period of the later confirmations.
-func (l *ledger) enter(p period) {
+// setOverlapping says whether the later confirmations count as those of an overlap.
+func (l *ledger) setOverlapping(isOverlapping bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.period = p
+	l.isOverlapping = isOverlapping
+}
+
+// beginUpgrade makes the later confirmations of the previous release unsafe.
+func (l *ledger) beginUpgrade() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isUpgrading = true
 }
 
 // attempt records that a write has begun. Until it is confirmed, its key may have any value.
@@ -49,21 +51,28 @@ func (l *ledger) attempt(c change) {
 	delete(l.confirmed, c.key)
 }
 
-// confirm records that a write has been confirmed as stored.
-func (l *ledger) confirm(c change) {
+// confirm records that a process of the given release has confirmed a write as stored.
+func (l *ledger) confirm(c change, by release) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.confirmed[c.key] = confirmation{change: c, period: l.period}
+	l.confirmed[c.key] = confirmation{change: c, at: time.Now(), isOverlapping: l.isOverlapping, isUnsafe: l.isUpgrading && by == previous}
+}
+
+// forgetSince gives up the writes that were confirmed at or after t.
+func (l *ledger) forgetSince(t time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	maps.DeleteFunc(l.confirmed, func(_ string, c confirmation) bool { return !c.at.Before(t) })
 }
 
 // An audit is the difference between a ledger and what a node shows. Its lists hold keys, in order.
 type audit struct {
-	olderLost []string // entries from before the race that are missing, or have another value
-	undone    []string // deletions from before the race whose key is present
-	laterLost []string // writes from after the race that are not in effect
+	lost   []string // entries that are missing, or have another value
+	undone []string // deletions whose key is present
 
-	raced     int      // the number of writes that were confirmed during the race
-	racedLost []string // those of them that are not in effect
+	overlapping int // the number of safe writes that were confirmed during an overlap
+	unsafe      int // the number of unsafe writes
+	unsafeLost  int // the number of those that are not in effect
 }
 
 // audit compares the ledger with the entries of a node.
@@ -73,31 +82,27 @@ func (l *ledger) audit(have entries) audit {
 	var a audit
 	for _, key := range slices.Sorted(maps.Keys(l.confirmed)) {
 		want := l.confirmed[key]
-		if want.period == duringRace {
-			a.raced++
+		if want.isUnsafe {
+			a.unsafe++
+		} else if want.isOverlapping {
+			a.overlapping++
 		}
 		switch {
 		case have[key] == want.value:
-		case want.period == duringRace:
-			a.racedLost = append(a.racedLost, key)
-		case want.period == afterRace:
-			a.laterLost = append(a.laterLost, key)
+		case want.isUnsafe:
+			a.unsafeLost++
 		case want.isDeletion():
 			a.undone = append(a.undone, key)
 		default:
-			a.olderLost = append(a.olderLost, key)
+			a.lost = append(a.lost, key)
 		}
 	}
 	return a
 }
 
-// err describes the losses that no race excuses. It returns nil if there are none.
+// err describes the losses. It returns nil if there are none.
 func (a audit) err() error {
-	return errors.Join(
-		wantNone("older entries lost", a.olderLost),
-		wantNone("older deletions undone", a.undone),
-		wantNone("writes lost that were confirmed after the overlap", a.laterLost),
-	)
+	return errors.Join(wantNone("confirmed writes lost", a.lost), wantNone("confirmed deletions undone", a.undone))
 }
 
 // wantNone returns an error that names the first few keys, or nil if there are none.
@@ -108,32 +113,32 @@ func wantNone(what string, keys []string) error {
 	return fmt.Errorf("%s = %d, want 0; the keys include %q", what, len(keys), keys[:min(len(keys), 4)])
 }
 
-// TestLedger checks that the oracle reports each kind of loss, and excuses a write that was not confirmed.
+// TestLedger checks that the oracle reports each kind of loss, and excuses only the writes that are unconfirmed or unsafe.
 func TestLedger(t *testing.T) {
 	l := newLedger()
-	for _, c := range []confirmation{
-		{period: beforeRace, change: change{key: "kept", value: "v"}},
-		{period: beforeRace, change: change{key: "missing", value: "v"}},
-		{period: beforeRace, change: change{key: "reverted", value: "new"}},
-		{period: beforeRace, change: change{key: "doubtful", value: "v"}},
-		{period: beforeRace, change: change{key: "deleted"}},
-		{period: beforeRace, change: change{key: "revived"}},
-		{period: duringRace, change: change{key: "won", value: "v"}},
-		{period: duringRace, change: change{key: "overwritten", value: "v"}},
-		{period: afterRace, change: change{key: "later", value: "v"}},
+	for _, c := range []change{
+		{key: "kept", value: "v"},
+		{key: "missing", value: "v"},
+		{key: "reverted", value: "new"},
+		{key: "doubtful", value: "v"},
+		{key: "deleted"},
+		{key: "revived"},
 	} {
-		l.enter(c.period)
-		l.confirm(c.change)
+		l.confirm(c, previous)
 	}
 	l.attempt(change{key: "doubtful"})
+	l.setOverlapping(true)
+	l.beginUpgrade()
+	l.confirm(change{key: "overwritten", value: "v"}, current)
+	l.confirm(change{key: "unsafe", value: "v"}, previous)
 
-	got := l.audit(entries{"kept": "v", "reverted": "old", "revived": "v", "won": "v"})
+	got := l.audit(entries{"kept": "v", "reverted": "old", "revived": "v"})
 	want := audit{
-		olderLost: []string{"missing", "reverted"},
-		undone:    []string{"revived"},
-		laterLost: []string{"later"},
-		raced:     2,
-		racedLost: []string{"overwritten"},
+		lost:        []string{"missing", "overwritten", "reverted"},
+		undone:      []string{"revived"},
+		overlapping: 1,
+		unsafe:      1,
+		unsafeLost:  1,
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("audit = %+v, want %+v", got, want)

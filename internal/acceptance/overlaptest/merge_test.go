@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
-// This file tests how a takeover merges the entries of the store with those of the survivor.
+// This file tests how a process merges the entries that another has stored with its own.
 
 // A keyHistory is the writes of one key during a deploy, in order of time, and their result.
 type keyHistory struct {
@@ -20,7 +20,7 @@ type keyHistory struct {
 	old      []change // by the old process
 	newLast  []change // by the new process
 
-	want    string // the value after the takeover, or "" for none
+	want    string // the value after the deploy, or "" for none
 	expires bool   // whether that value has a TTL of longTTL
 }
 
@@ -112,8 +112,8 @@ func wantMerged(t *testing.T, who string, age time.Duration, got entries) {
 	}
 }
 
-// TestCollectedTombstone lets the survivor delete a key, and wait for the store for longer than it retains the tombstone. The
-// takeover must not bring the key back.
+// TestCollectedTombstone lets the survivor delete a key while the old process keeps writing, for longer than either retains a
+// tombstone. No deleted key may come back.
 func TestCollectedTombstone(t *testing.T) {
 	nodetest.SkipIfShort(t, "simulates thousands of checkpoints")
 	t.Parallel()
@@ -130,14 +130,12 @@ func TestCollectedTombstone(t *testing.T) {
 		if err := next.waitStored(maxOutage); err != nil {
 			w.t.Errorf("WaitStored = %v, want nil", err)
 		}
-		// The old process has collected its own tombstone too, so its key may return; see TestPriceOfStaleSurvivor.
-		w.ledger.attempt(change{key: "before0"})
 		next.wantShown()
 		w.wantIntact(s)
 	})
 }
 
-// TestUnionAboveLimit checks that a takeover drops nothing if the two processes together have more entries than Limits.Infos.
+// TestUnionAboveLimit checks that nothing is dropped if the two processes together have more entries than Limits.Infos.
 func TestUnionAboveLimit(t *testing.T) {
 	aimed(t, func(w *world) {
 		s := pod()
@@ -154,5 +152,163 @@ func TestUnionAboveLimit(t *testing.T) {
 			w.t.Errorf("WaitStored = %v, want nil", err)
 		}
 		w.wantIntact(pod())
+	})
+}
+
+// TestIdleSurvivorLearnsOfDeletion leaves a process idle for longer than the other retains the tombstone of a key that both have loaded.
+func TestIdleSurvivorLearnsOfDeletion(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates thousands of checkpoints")
+	t.Parallel()
+	aimed(t, func(w *world) {
+		s := pod()
+		s.tombstoneTTL = 10 * time.Second // tombstones are retained for five minutes
+		busy, idle := w.deploy(s, 100)
+		for range 300 {
+			busy.churn(3000, false)
+			time.Sleep(5 * time.Second)
+		}
+		w.must(busy.shutdown())
+		idle.wantStoring()
+		idle.wantShown()
+		w.wantIntact(s)
+	})
+}
+
+// TestEvictedTombstones lets the survivor delete a key, and then so many others that it evicts the tombstone.
+func TestEvictedTombstones(t *testing.T) {
+	nodetest.SkipIfShort(t, "makes tens of thousands of writes")
+	t.Parallel()
+	for _, deletions := range []int{5_000, 40_000} {
+		t.Run(fmt.Sprint(deletions, "_deletions"), func(t *testing.T) {
+			aimed(t, func(w *world) {
+				s := pod()
+				s.maxTombstones = 1000
+				next := w.survivor(s, 100)
+				for range deletions {
+					key := next.newKey()
+					w.must(next.send(change{key: key, value: "brief"}, false, patience))
+					w.must(next.send(change{key: key}, false, patience))
+				}
+				w.must(next.waitStored(maxOutage))
+				next.wantShown()
+				w.wantIntact(s)
+			})
+		})
+	}
+}
+
+// TestOtherSettings lets the old process confirm writes after the new one has started. The new one has other settings, with which it
+// cannot hold or would not persist those entries, and then compacts the store.
+func TestOtherSettings(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct {
+		name    string
+		change  func(old, next *settings)
+		entries int
+	}{
+		{name: "narrower_Persist", change: func(_, next *settings) { next.persists = hotKey }, entries: 200},
+		{name: "few_entries", change: func(_, next *settings) { next.maxInfos = 64 }, entries: 200},
+		{name: "few_bytes", change: func(_, next *settings) { next.maxBytes = 1 << 20 }, entries: 5000},
+		{name: "small_values", change: func(_, next *settings) { next.maxValue = 4096 }, entries: 200},
+		{name: "few_tombstones", change: func(_, next *settings) { next.maxTombstones = 4 }, entries: 200},
+		{name: "old_clock_ahead", change: func(old, _ *settings) { old.skew = 24 * time.Hour }, entries: 200},
+		{name: "new_clock_ahead", change: func(_, next *settings) { next.skew = 24 * time.Hour }, entries: 200},
+		{name: "many_entries", change: func(_, _ *settings) {}, entries: 100_000},
+	} {
+		for ending, end := range endings() {
+			t.Run(tt.name+"/"+ending, func(t *testing.T) {
+				skipLargeIfShort(t, tt.entries)
+				aimed(t, func(w *world) {
+					oldSettings, nextSettings := pod(), pod()
+					tt.change(&oldSettings, &nextSettings)
+					old := w.start("old", oldSettings)
+					old.overwrite(1, 3000)
+					old.load("gone", 20, 100)
+					old.fill("expiring", 1, 10)
+					next := w.start("new", nextSettings)
+
+					old.load("old", tt.entries, 100)
+					old.fill("large", 1, 10_000)
+					brief := change{key: "expiring0", value: "brief", ttl: time.Second}
+					w.must(old.commit(brief, patience))
+					w.ledger.attempt(brief) // it may have expired, or not
+					for i := range 20 {
+						w.must(old.erase(fmt.Sprint("gone", i)))
+					}
+					w.must(old.shutdown())
+					time.Sleep(2 * time.Second)
+
+					if tt.entries == 100_000 { // the compactions begin while the merge is still queued
+						next.overwrite(40, 1_000_000)
+					}
+					next.overwrite(100, 3000)
+					end(next)
+					w.wantIntact(pod())
+					if got := w.read(pod())[brief.key]; got != "" && got != brief.value {
+						w.t.Errorf("the entry that has expired = %q, want none", got)
+					}
+				})
+			})
+		}
+	}
+}
+
+// farFuture is a version that only a repair can replace.
+var farFuture = time.Date(2040, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// TestOldProcessUndoesNothing lets the new process change a key for good. The old one, which has been idle, then writes other keys.
+func TestOldProcessUndoesNothing(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		version time.Time
+		repairs bool
+	}{
+		{name: "deletion"},
+		{name: "deletion_of_future_version", version: farFuture},
+		{name: "repair", version: farFuture, repairs: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			aimed(t, func(w *world) {
+				old := w.start("old", pod())
+				w.must(old.commit(change{key: "x", value: "mistaken", version: tt.version}, patience))
+				time.Sleep(time.Hour)
+				next := w.start("new", pod())
+				last := change{key: "x"}
+				if tt.repairs {
+					last = change{key: "x", value: "good", version: time.Now(), isRepair: true}
+				}
+				w.must(next.commit(last, patience))
+				old.overwrite(100, 100)
+				w.must(old.shutdown())
+				w.must(next.shutdown())
+				w.wantIntact(pod())
+			})
+		})
+	}
+}
+
+// TestWriteCostAfterNarrowerPersist links the two processes, of which the new one persists fewer keys. It keeps the other entries in the
+// store, but must not rewrite them with each small write.
+func TestWriteCostAfterNarrowerPersist(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates hours")
+	aimed(t, func(w *world) {
+		w.connect(pair)
+		old := w.start("old", settings{cluster: "prod"})
+		old.overwrite(1, 10)
+		time.Sleep(time.Minute)
+		next := w.start("new", settings{cluster: "prod", persists: hotKey})
+		time.Sleep(3 * time.Second)
+		old.load("former", 1000, 1000)
+		time.Sleep(time.Second)
+		next.wantShown()
+		w.must(old.shutdown())
+		time.Sleep(2 * time.Hour)
+
+		const writes, limit = 100, 50_000
+		w.db.takeUsage()
+		next.overwrite(writes, 10)
+		if got := w.db.takeUsage().written / writes; got > limit {
+			w.t.Errorf("a write of 10 bytes stores %d bytes, want at most %d", got, limit)
+		}
 	})
 }

@@ -16,18 +16,13 @@ import (
 // keyPrefix selects the entries that a node persists. The methods of node add it to each key.
 const keyPrefix = "k:"
 
-// These are the only texts of a node's log that the tests know.
-const (
-	refusalText  = "another node is using the store"
-	takeoverText = "taking the store over"
-)
-
 // A node is the part of grapevine.Node that the tests use, in either release.
 type node interface {
 	// apply calls Put or Delete. The argument isStored is the value of WriteOptions.Stored.
 	apply(ctx context.Context, c change, isStored bool) error
 	entries() entries
 	has(key string) bool
+	storeErrors() uint64
 
 	WaitStored(context.Context) error
 	Shutdown(context.Context) error
@@ -40,6 +35,9 @@ type change struct {
 	key   string
 	value string        // empty for a deletion
 	ttl   time.Duration // zero if the entry does not expire
+
+	version  time.Time // WriteOptions.Version
+	isRepair bool      // WriteOptions.Repair
 }
 
 func (c change) isDeletion() bool { return c.value == "" }

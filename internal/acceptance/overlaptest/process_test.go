@@ -6,6 +6,7 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -29,6 +30,9 @@ type settings struct {
 	tombstoneTTL  time.Duration // also decides the interval between checkpoints
 	maxInfos      int
 	maxTombstones int
+	maxBytes      int64
+	maxValue      int
+	persists      string // the prefix of the keys that the node persists, or "" for all
 
 	injector injector // applies from the first call of the store; nil for no faults
 }
@@ -70,9 +74,10 @@ type process struct {
 	mu          sync.Mutex // guards the following fields
 	injector    injector
 	pausedUntil time.Time
-	log         []string // the warnings and errors of the node
-	keys        int      // the number of keys that newKey has returned
-	queued      []change // the writes that the next successful WaitStored or stop confirms
+	troubledAt  time.Time // see noteTrouble
+	log         []string  // the warnings and errors of the node
+	keys        int       // the number of keys that newKey has returned
+	queued      []change  // the writes that the next successful WaitStored or stop confirms
 }
 
 // launch starts a process in the background. The address must be new in the world.
@@ -88,6 +93,9 @@ func (w *world) launch(addr string, s settings) *process {
 		injector: s.injector,
 	}
 	p.life, p.die = context.WithCancel(context.Background())
+	if s.release == current && slices.ContainsFunc(w.processes, func(p *process) bool { return p.release == previous }) {
+		w.ledger.beginUpgrade()
+	}
 	w.processes = append(w.processes, p)
 
 	cfg := nodeConfig{settings: s, seed: p.seed, store: connection{p}, clock: p.clock(s.skew), logger: p.logger()}
@@ -204,6 +212,22 @@ func (p *process) currentInjector() injector {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.injector
+}
+
+// noteTrouble records that a fault of the store affects the process until the given time.
+func (p *process) noteTrouble(until time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if until.After(p.troubledAt) {
+		p.troubledAt = until
+	}
+}
+
+// untroubledFor returns the time that has passed since both began and the last fault. It is negative during a stall.
+func (p *process) untroubledFor(began time.Time) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return min(time.Since(began), time.Since(p.troubledAt))
 }
 
 // pause holds back the node's timers and its calls of the store for d. It does not affect the node's links.

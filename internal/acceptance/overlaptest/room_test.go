@@ -8,11 +8,11 @@ import (
 	"time"
 )
 
-// This file checks that the rules for overlaps cost a store no room that it does not have.
+// This file checks that a node needs little room in its store beyond that for its entries.
 
-// TestCompactionResumesAfterTakeover overwrites all entries again and again, in a store of eight times their size. If the store
+// TestCompactionResumesAfterDeploy overwrites all entries again and again, in a store of eight times their size. If the store
 // grew much before its next compaction, it would have no room for that compaction.
-func TestCompactionResumesAfterTakeover(t *testing.T) {
+func TestCompactionResumesAfterDeploy(t *testing.T) {
 	aimed(t, func(w *world) {
 		w.db.setCapacity(8 << 20)
 		old := w.start("old", pod())
@@ -29,7 +29,7 @@ func TestCompactionResumesAfterTakeover(t *testing.T) {
 	})
 }
 
-// TestFailedCompactionLeavesRoom checks that the chunks of a compaction that does not fit make way for the next append.
+// TestFailedCompactionLeavesRoom checks that a compaction that does not fit leaves room for the next append.
 func TestFailedCompactionLeavesRoom(t *testing.T) {
 	aimed(t, func(w *world) {
 		p := w.start("alone", pod())
@@ -43,26 +43,94 @@ func TestFailedCompactionLeavesRoom(t *testing.T) {
 	})
 }
 
-// TestLostChunkWithoutRoomForRewrite loses a tenth of the entries, in a store that has room for little more than those.
-func TestLostChunkWithoutRoomForRewrite(t *testing.T) {
-	for _, free := range []int{300_000, 2_500_000} {
-		t.Run(fmt.Sprint(free), func(t *testing.T) {
-			aimed(t, func(w *world) {
-				p := w.start("alone", pod())
-				p.load("key", 100, 100_000)
-				w.db.setCapacity(w.db.size() + free)
-				w.db.drop("gossip.infos.3")
-				time.Sleep(time.Minute)
-				p.wantStoring()
-				w.wantIntact(pod())
+// TestLossWithoutRoomForRewrite loses or damages the largest value, in a store that has room for little more than those.
+func TestLossWithoutRoomForRewrite(t *testing.T) {
+	for name, spoil := range map[string]func(*database, string){
+		"missing": func(d *database, key string) { d.drop(key) },
+		"damaged": (*database).truncate,
+	} {
+		for _, free := range []int{600_000, 2_500_000} {
+			t.Run(fmt.Sprint(name, "/", free), func(t *testing.T) {
+				aimed(t, func(w *world) {
+					p := w.start("alone", pod())
+					p.load("key", workload{short: 40, complete: 100, full: 400}.size(), 100_000)
+					w.db.setCapacity(w.db.size() + free)
+					spoil(w.db, w.db.largestKey())
+					time.Sleep(time.Hour)
+					p.wantStoring()
+					w.wantIntact(pod())
+				})
 			})
-		})
+		}
 	}
 }
 
-// TestLateChunkOfCompaction crashes a process during a compaction, whose last Put lands after the next start. The next process must
-// still delete the chunks of that compaction, or it has no room for its own.
-func TestLateChunkOfCompaction(t *testing.T) {
+// TestOverwritesInNearlyFullStore overwrites every entry of a store that is 90% full. The data does not grow, so the node must keep storing.
+func TestOverwritesInNearlyFullStore(t *testing.T) {
+	const size = 100_000
+	skipLargeIfShort(t, size)
+	t.Parallel()
+	aimed(t, func(w *world) {
+		const count = 400
+		p := w.start("alone", pod())
+		p.load("key", count, size)
+		w.db.setFullness(90)
+		for i := range count {
+			if err := p.commit(change{key: fmt.Sprint("key", i), value: valueOf("new", size)}, maxOutage); err != nil {
+				w.t.Fatalf("overwrite %d = %v, want nil", i, err)
+			}
+		}
+		w.wantIntact(pod())
+	})
+}
+
+// TestFullStoreRecovers fills the store with new entries. The node must store all of them once there is room again.
+func TestFullStoreRecovers(t *testing.T) {
+	aimed(t, func(w *world) {
+		p := w.start("alone", pod())
+		p.load("key", 10, 100_000)
+		w.db.setFullness(90)
+		p.queue(change{key: "large", value: valueOf("large", 600_000)})
+		if p.waitStored(time.Hour) == nil {
+			w.t.Fatal("WaitStored = nil for an entry that does not fit, want an error")
+		}
+		w.db.setCapacity(0)
+		w.must(p.waitStored(maxOutage))
+		w.must(p.erase("key0"))
+		w.wantIntact(pod())
+	})
+}
+
+// TestKilledRewritesDoNotFillTheStore crashes ten processes in a row, each during a rewrite. A rewrite begins when the store has twice the
+// size of the entries, and the unfinished ones must not add up.
+func TestKilledRewritesDoNotFillTheStore(t *testing.T) {
+	const count, size = 120, 50_000
+	skipLargeIfShort(t, size)
+	t.Parallel()
+	aimed(t, func(w *world) {
+		p := w.start("first", pod())
+		p.load("key", count, size)
+		p.crash()
+		limit := 2*w.db.size() + 3<<20
+		for run := range 10 {
+			p = w.start(fmt.Sprint("ip", run), pod())
+			time.Sleep(3 * time.Minute) // what the last process has replaced stays for a while
+			if got := w.db.size(); got > limit {
+				w.t.Fatalf("after %d crashes, the size of the store = %d bytes, want at most %d", run, got, limit)
+			}
+			isOfRewrite := func(c call) bool { return len(c.value) > 400_000 }
+			p.inject(faultAtNth(1+run%4, isOfRewrite, fault{outcome: crashesAfterEffect}))
+			for p.isRunning() {
+				p.churn(300_000, true)
+			}
+		}
+		w.wantIntact(pod())
+	})
+}
+
+// TestLatePutOfCompaction crashes a process during a compaction, whose last Put lands after the next start. The next process must
+// still delete what that compaction has replaced, or it has no room for its own.
+func TestLatePutOfCompaction(t *testing.T) {
 	const count, size = 30, 600_000
 	skipLargeIfShort(t, size)
 	aimed(t, func(w *world) {

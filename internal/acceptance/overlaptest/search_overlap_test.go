@@ -25,6 +25,7 @@ type overlap struct {
 	stopWriters context.CancelFunc
 	writers     sync.WaitGroup
 
+	mu         sync.Mutex // guards violations and tally.longestOutage while the writers run
 	tally      tally
 	violations []error
 }
@@ -54,6 +55,8 @@ func newOverlap(w *world, k kind) *overlap {
 func (o *overlap) violate(err error) {
 	if err != nil {
 		o.tracef("violation: %v", err)
+		o.mu.Lock()
+		defer o.mu.Unlock()
 		o.violations = append(o.violations, err)
 	}
 }
@@ -81,7 +84,7 @@ func (o *overlap) startFirst() *process {
 	first := o.startNext(s)
 	o.writeHistory(first)
 	if oneIn(o.r, 3) { // the history may also be that of an earlier process
-		_ = first.shutdown() // times out if it interrupts a merge on a slow store
+		_ = first.shutdown() // the previous release times out if this interrupts a merge on a slow store
 		first = o.startNext(s)
 	}
 	if o.kind.isNearlyFull {
@@ -167,7 +170,7 @@ func (o *overlap) writeEvery(p *process, interval time.Duration) {
 	})
 }
 
-// writeInBursts makes a process store a few entries in a row, with pauses in which it may seem to have gone.
+// writeInBursts makes a process store a few entries in a row, with long pauses between the bursts.
 func (o *overlap) writeInBursts(p *process) {
 	size := o.churnSize(20_000)
 	o.startWriter(p, pick(o.r, 2*time.Second, 20*time.Second, 80*time.Second), func(r *rand.Rand) {

@@ -24,7 +24,7 @@ func TestStartDuringCompaction(t *testing.T) {
 			t.Run(tt.name, func(t *testing.T) {
 				atEveryCall(t, 12, func(w *world, tg *target) {
 					old := w.start("old", s)
-					old.fill("before", 124, 1000) // its second merge is almost due, and leaves the index as it is
+					old.fill("before", 124, 1000) // its second merge is almost due
 					next := w.start("new", pod().with(tg.triggers(func() fault {
 						for range tt.writes {
 							old.churn(tt.size, true)
@@ -34,7 +34,7 @@ func TestStartDuringCompaction(t *testing.T) {
 					next.inject(nil)
 					next.wantShown()
 
-					_ = old.shutdown() // fails if the new process has written first
+					_ = old.shutdown() // the previous release fails, because the store has been closed to it
 					next.wantStoring()
 					next.compact()
 					w.must(next.shutdown())
@@ -73,7 +73,7 @@ func TestStartKeepsLiveEntries(t *testing.T) {
 					})))
 					next.inject(nil)
 					old.crash()
-					_ = next.shutdown() // fails if the process has been refused the store
+					w.must(next.shutdown())
 					w.wantIntact(pod())
 				})
 			})
@@ -92,7 +92,6 @@ func TestStartFaultAtEveryCall(t *testing.T) {
 				old.load("before", 30, 100)
 				old.fill("small", 12, 100)
 
-				w.ledger.enter(duringRace)
 				next := w.launch("new", pod().with(m.at(tg, fault{})))
 				for range 20 {
 					old.churn(2000, false)
@@ -116,7 +115,7 @@ func TestStartFaultAtEveryCall(t *testing.T) {
 }
 
 // TestStartBesideStalledCall stalls the old process in each call of a few large writes of one key. The new
-// process starts during the stall, and finds no sign of the old one, so its first write may compact the store. The stalled call
+// process starts during the stall, and its first write may compact the store. The stalled call
 // then succeeds, and must not replace the only copy of an entry. Both processes crash before they can repair anything.
 func TestStartBesideStalledCall(t *testing.T) {
 	t.Parallel()
@@ -126,7 +125,6 @@ func TestStartBesideStalledCall(t *testing.T) {
 			old := w.start("old", s)
 			old.load("before", 30, 100)
 
-			w.ledger.enter(duringRace)
 			old.inject(tg.suffers(fault{stall: stall}))
 			w.tasks.Go(func() {
 				for range 6 {

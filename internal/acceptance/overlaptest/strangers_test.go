@@ -2,8 +2,7 @@ package overlaptest
 
 import (
 	"errors"
-	"maps"
-	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -123,9 +122,6 @@ func TestStrangersStartTogether(t *testing.T) {
 				if err := intruder.shutdown(); !errors.Is(err, gossip.ErrOtherStore) {
 					w.t.Errorf("the intruder's Shutdown = %v, want %v", err, gossip.ErrOtherStore)
 				}
-				if got := w.takeovers(); got != 0 {
-					w.t.Errorf("takeovers = %d, want 0", got)
-				}
 				w.wantIntact(s.owner)
 			})
 		})
@@ -160,13 +156,59 @@ func TestLateStranger(t *testing.T) {
 	}
 }
 
-// TestOperatorDeletesIndex checks that a node does not adopt the entries of a stranger that has gone, if an operator has deleted
-// the index, which alone says whose they are. The node must then store its own entries.
-func TestOperatorDeletesIndex(t *testing.T) {
+// TestStrangersWriteTogether lets two nodes make their first writes to one store at the same time. Neither may adopt the other's entries or
+// lose its own. The mistake must be logged, and a node that has confirmed its write must be able to restart and store.
+func TestStrangersWriteTogether(t *testing.T) {
 	for _, s := range allStrangers() {
-		if s.looksLikeDeploy {
+		t.Run(s.name, func(t *testing.T) {
+			for _, seed := range seeds(t, workload{short: 2, complete: 10, full: 40}) {
+				inWorld(t, seed, func(w *world) { writeTogether(w, s) })
+			}
+		})
+	}
+}
+
+func writeTogether(w *world, s strangers) {
+	owner, intruder := s.startTogether(w)
+	both := []*process{owner, intruder}
+	errs := make([]error, len(both))
+	var writers sync.WaitGroup
+	for i, p := range both {
+		writers.Go(func() { errs[i] = p.send(change{key: p.addr, value: "v"}, true, patience) })
+	}
+	writers.Wait()
+	time.Sleep(time.Hour)
+	owner.wantNotAdopted(intruder.addr)
+	intruder.wantNotAdopted(owner.addr)
+	if len(owner.logged("level=ERROR"))+len(intruder.logged("level=ERROR")) == 0 {
+		w.t.Errorf("%s: neither node has logged an error", replay(w.seed))
+	}
+	for _, p := range both {
+		_ = p.shutdown() // fails in a node that has been refused the store
+	}
+	if errs[0] != nil && errs[1] != nil {
+		w.t.Fatalf("%s: both nodes have been refused the store: %v", replay(w.seed), errors.Join(errs...))
+	}
+
+	for i, settings := range []settings{s.owner, s.intruder} {
+		// A node that takes its ID from the store cannot tell which of the two it was.
+		if errs[i] != nil || s.looksLikeDeploy {
 			continue
 		}
+		again := w.start(both[i].addr+"_again", settings)
+		if !again.node.has(both[i].addr) {
+			w.t.Errorf("%s: %s lacks its confirmed entry", replay(w.seed), again.addr)
+		}
+		again.wantNotAdopted(both[1-i].addr)
+		again.wantStoring()
+		again.compact()
+		_ = again.shutdown() // may report the other node
+	}
+}
+
+// TestOperatorEmptiesStore checks that a node which has been refused the store stores its entries once an operator has emptied it.
+func TestOperatorEmptiesStore(t *testing.T) {
+	for _, s := range allStrangers() {
 		t.Run(s.name, func(t *testing.T) {
 			aimed(t, func(w *world) {
 				owner, intruder := s.startTogether(w)
@@ -175,14 +217,11 @@ func TestOperatorDeletesIndex(t *testing.T) {
 				intruder.queueNew()
 				time.Sleep(time.Minute)
 
-				w.db.drop("gossip.infos", "gossip.infos.copy")
+				w.db.restore(nil)
 				w.ledger = newLedger() // the operator has given the owner's entries up
-				intruder.wantStoring()
+				w.must(intruder.waitStored(maxOutage))
 				intruder.wantNotAdopted("owned")
 				w.wantIntact(s.intruder)
-				if got := w.read(s.intruder).count("owned"); got != 0 {
-					w.t.Errorf("entries of another node after a restart = %d, want 0", got)
-				}
 			})
 		})
 	}
@@ -194,7 +233,7 @@ func TestStrangerOnEmptiedStore(t *testing.T) {
 	aimed(t, func(w *world) {
 		first := w.start("first", settings{cluster: "prod", name: "a", keepsID: true})
 		first.fill("first", 5, 100)
-		w.db.drop(slices.Collect(maps.Keys(w.db.snapshot()))...)
+		w.db.restore(nil)
 		w.ledger = newLedger()
 
 		other := settings{cluster: "test", name: "b", keepsID: true}

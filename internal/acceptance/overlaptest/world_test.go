@@ -36,6 +36,7 @@ type world struct {
 	trace  string // the value of GRAPEVINE_TRACE
 	db     *database
 	ledger *ledger
+	limit  *time.Timer // ends a test that is stuck
 
 	// latency is the mean time that a call of the store takes. It must not change once a process has started.
 	latency time.Duration
@@ -54,6 +55,7 @@ func inWorld(t *testing.T, seed uint64, f func(*world)) {
 		limit := time.AfterFunc(7*24*time.Hour, func() { panic(fmt.Sprintf("%s is stuck with seed %d", t.Name(), seed)) })
 		defer limit.Stop()
 		w := newWorld(t, seed, make(map[string]string))
+		w.limit = limit
 		w.trace = os.Getenv("GRAPEVINE_TRACE")
 		defer w.close()
 		f(w)
@@ -130,11 +132,22 @@ func (w *world) read(s settings) entries {
 	return have
 }
 
-// wantIntact fails the test if a fresh node lacks a confirmed write, other than one that was confirmed during a race.
+// wantIntact fails the test if a fresh node lacks a confirmed write.
 func (w *world) wantIntact(s settings) {
 	w.t.Helper()
 	if err := w.ledger.audit(w.read(s)).err(); err != nil {
 		w.t.Errorf("in a fresh node (%v): %v", s.release, err)
+	}
+}
+
+// wantNoErrorsAtStart fails the test if a fresh node finds anything wrong with the store.
+func (w *world) wantNoErrorsAtStart(s settings) {
+	w.t.Helper()
+	p := w.start("inspector", s)
+	defer p.crash()
+	time.Sleep(time.Minute)
+	if got := p.node.storeErrors(); got != 0 {
+		w.t.Errorf("StoreErrors of a fresh node = %d, want 0; it has logged %q", got, p.logged(""))
 	}
 }
 
@@ -164,13 +177,4 @@ func (w *world) traceCall(c call, value string, err error) {
 	case w.trace == "reads":
 		w.tracef("%v: %d bytes", c, len(value))
 	}
-}
-
-// takeovers returns the number of takeovers that all processes have logged.
-func (w *world) takeovers() int {
-	n := 0
-	for _, p := range w.processes {
-		n += len(p.logged(takeoverText))
-	}
-	return n
 }

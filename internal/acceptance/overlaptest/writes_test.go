@@ -38,7 +38,7 @@ func (p *process) commit(c change, timeout time.Duration) error {
 		return err
 	}
 	p.world.tracef("%s: confirms %s", p.addr, c.key)
-	p.world.ledger.confirm(c)
+	p.world.ledger.confirm(c, p.release)
 	return nil
 }
 
@@ -82,7 +82,7 @@ func (p *process) confirmQueued(f func() error) error {
 		return err
 	}
 	for _, c := range queued {
-		p.world.ledger.confirm(c)
+		p.world.ledger.confirm(c, p.release)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -96,6 +96,20 @@ func (p *process) fill(prefix string, count, size int) {
 	for i := range count {
 		key := fmt.Sprint(prefix, i)
 		p.world.must(p.commit(change{key: key, value: valueOf(key, size)}, time.Hour))
+	}
+}
+
+// fillBeside is like fill, for a process whose successor has started. The store has been closed to the previous release by then, so
+// a process of that release may confirm few of the writes, or none.
+func (p *process) fillBeside(prefix string, count, size int) {
+	p.world.t.Helper()
+	if p.release == current {
+		p.fill(prefix, count, size)
+		return
+	}
+	for i := range count {
+		key := fmt.Sprint(prefix, i)
+		_ = p.commit(change{key: key, value: valueOf(key, size)}, time.Second) // the ledger records which are confirmed
 	}
 }
 
@@ -115,6 +129,14 @@ func (p *process) churn(size int, isStored bool) {
 	_ = p.send(change{key: hotKey, value: valueOf(p.newKey(), size)}, isStored, patience)
 }
 
+// overwrite commits count values of the given size for hotKey, in a process that must confirm each within maxOutage.
+func (p *process) overwrite(count, size int) {
+	p.world.t.Helper()
+	for range count {
+		p.world.must(p.send(change{key: hotKey, value: valueOf(p.newKey(), size)}, true, maxOutage))
+	}
+}
+
 // compact stores so many overwritten values that a node with less than about 200 kB of entries rewrites its store.
 func (p *process) compact() {
 	for range 12 {
@@ -130,7 +152,7 @@ func (p *process) wantStoring() {
 	}
 }
 
-// wantShown fails the test if the node lacks a confirmed write, other than one that was confirmed during a race.
+// wantShown fails the test if the node lacks a confirmed write.
 func (p *process) wantShown() {
 	p.world.t.Helper()
 	if err := p.world.ledger.audit(p.node.entries()).err(); err != nil {

@@ -15,9 +15,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
-// TestDamagedIDOrIncarnationInStore corrupts a node's persisted ID and incarnation between two runs. The node must
-// start, warn once per damaged value, and still have its entries. It must also keep its ID, unless both copies of
-// the ID are damaged.
+// TestDamagedIDOrIncarnationInStore corrupts the ID and the incarnation in a store of the first format. The node must start, and warn
+// once per damaged value. It must also keep its ID, unless both copies of the ID are damaged. It then has both numbers in the
+// name of a key, so damage to that key's value costs it neither.
 func TestDamagedIDOrIncarnationInStore(t *testing.T) {
 	const incarnation, id, copied = "gossip.incarnation", "gossip.node", "gossip.node.copy"
 	for _, tt := range []struct {
@@ -52,8 +52,14 @@ func TestDamagedIDOrIncarnationInStore(t *testing.T) {
 
 func testDamagedNumbers(t *testing.T, store storage.Store, damaged []string, newID bool, damage func(string) error) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var id gossip.NodeID
+		var id gossip.NodeID = 7
 		var last uint64
+		for key, value := range map[string]string{"gossip.incarnation": "1", "gossip.node": "7", "gossip.node.copy": "7"} {
+			nodetest.Must(t, store.Put(t.Context(), key, []byte(value)))
+		}
+		for _, key := range damaged {
+			nodetest.Must(t, damage(key))
+		}
 		for run := range 4 {
 			p := nodetest.Launch(t, nodetest.PersistentIDConfig(net, fmt.Sprint("run", run), store))
 			if run == 0 {
@@ -69,12 +75,12 @@ func testDamagedNumbers(t *testing.T, store storage.Store, damaged []string, new
 			} else {
 				last = n
 			}
-			if changed, may := p.GetNodeID() != id, run == 0 || newID && run == 2; changed != may {
+			if changed, may := p.GetNodeID() != id, newID && run == 0; changed != may {
 				t.Errorf("run %d has ID %d after %d; want a new ID: %t", run, p.GetNodeID(), id, may)
 			}
 			id = p.GetNodeID()
 			want := 0
-			if run == 2 {
+			if run == 0 {
 				want = len(damaged)
 			}
 			if n := len(p.Log.Records("ignored a damaged value in the store", slog.LevelWarn)); n != want {
@@ -85,10 +91,8 @@ func testDamagedNumbers(t *testing.T, store storage.Store, damaged []string, new
 				t.Errorf("run %d: %v", run, p.Err)
 			}
 			if run == 1 {
-				for _, key := range damaged {
-					if err := damage(key); err != nil {
-						t.Fatal(err)
-					}
+				for key := range storedValues(t, store, selfPrefix) {
+					nodetest.Must(t, damage(key))
 				}
 			}
 		}

@@ -3,7 +3,8 @@ package persisttest
 import (
 	"context"
 	"errors"
-	"fmt"
+	"maps"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -182,7 +183,7 @@ func TestMissedDeletionIsPersisted(t *testing.T) {
 
 // TestMissedDeletionSurvivesCrash restarts a node that has missed a deletion for two days, and crashes it three
 // seconds later, before it has caught up. The entry must not reappear on the next start. In one case a damaged
-// chunk makes the node rewrite its Store before the crash.
+// segment makes the node rewrite its Store before the crash.
 func TestMissedDeletionSurvivesCrash(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for _, isDamaged := range []bool{false, true} {
@@ -200,7 +201,7 @@ func TestMissedDeletionSurvivesCrash(t *testing.T) {
 			nodetest.MustDelete(t, nodes[0], "kept:deleted")
 			pass(50 * time.Hour)
 			if isDamaged {
-				damageNextChunk(t, &disks[2])
+				addDamagedSegment(t, &disks[2])
 			}
 			_, stop = startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disks[2])))
 			pass(3 * time.Second)
@@ -274,18 +275,11 @@ func TestTombstoneLearnedAfterDowntimeIsRetained(t *testing.T) {
 	})
 }
 
-// damageNextChunk appends a corrupt chunk after the existing ones.
-func damageNextChunk(t *testing.T, disk storage.Store) {
+// addDamagedSegment adds a corrupt segment to the run of an existing one.
+func addDamagedSegment(t *testing.T, disk storage.Store) {
 	t.Helper()
-	for n := 1; ; n++ {
-		key := fmt.Sprint("gossip.infos.", n)
-		if _, err := disk.Get(t.Context(), key); errors.Is(err, storage.ErrNotFound) {
-			if err := disk.Put(t.Context(), key, []byte("damaged")); err != nil {
-				t.Fatal(err)
-			}
-			return
-		}
-	}
+	last := slices.Max(slices.Collect(maps.Keys(storedValues(t, disk, segmentPrefix))))
+	nodetest.Must(t, disk.Put(t.Context(), last+"000", []byte("damaged")))
 }
 
 // crashableStore is a Store that rejects all changes while dead is set, to simulate a crashed process.

@@ -1,14 +1,10 @@
 package persisttest
 
 import (
-	"bytes"
 	"log/slog"
-	"slices"
 	"strings"
 	"testing"
 	"time"
-
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
@@ -34,24 +30,6 @@ func TestMemberReturnsTwiceWithinASecond(t *testing.T) {
 		start(t, nodetest.ConfigWithResolver(net, 2))
 		pass(5 * time.Second)
 		mustStop(t, stop)
-		wantStored(t, net, &store)
-	})
-}
-
-// TestDuplicateKeysInChunk loads chunks that contain each entry twice. A legacy chunk can have a descriptor twice.
-func TestDuplicateKeysInChunk(t *testing.T) {
-	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var store countingStore
-		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, &store))
-		nodetest.WaitCaughtUp(t, g)
-		mustAdd(t, g, "kept:a", "v")
-		mustStop(t, stop)
-		for key, value := range store.values {
-			if header, infos, ok := bytes.Cut(value, []byte("\n")); ok && bytes.HasPrefix(header, []byte("grapevine infos")) {
-				_, _, ping := protowire.ConsumeField(infos) // skip the leading ping field, which a legacy chunk lacks
-				store.values[key] = slices.Concat(header, []byte("\n"), infos[ping:], infos[ping:])
-			}
-		}
 		wantStored(t, net, &store)
 	})
 }

@@ -19,7 +19,6 @@ import (
 // A lateStore has one outage, whose first write stays in flight until the test delivers it.
 type lateStore struct {
 	storage.Memory
-	isPlain bool // breaks the contract: a later write of the same key does not void the one in flight
 
 	mu     sync.Mutex // guards what follows
 	left   int        // the outage begins with the write that takes this to zero
@@ -47,9 +46,6 @@ func (s *lateStore) write(key string, apply func() error) error {
 	}
 	if s.isDown {
 		return errors.New("timeout")
-	}
-	if key == s.key && !s.isPlain {
-		s.late = nil
 	}
 	return apply()
 }
@@ -88,7 +84,7 @@ func lostToLateWrite(t *testing.T, s *lateStore, restarts bool, further int) (lo
 		for i := 0; i < 14 && !s.isFailing(); i++ {
 			size := 1
 			switch i {
-			case 2, 9: // The second compaction writes beyond the range of the index.
+			case 2, 9: // A clock step triggers a compaction.
 				clock.Offset.Add(int64(time.Minute))
 			case 11, 12: // The tail is merged.
 				size = 300_000
@@ -105,6 +101,7 @@ func lostToLateWrite(t *testing.T, s *lateStore, restarts bool, further int) (lo
 		for i := range further {
 			put(fmt.Sprint("kept:further", i), 300_000)
 		}
+		pass(cleanupTime)
 		_ = stop() // The outage may only begin here.
 		s.endOutage()
 		if s.late != nil {
@@ -125,7 +122,7 @@ func lostToLateWrite(t *testing.T, s *lateStore, restarts bool, further int) (lo
 	return lost
 }
 
-// TestLateWrites delays each write of a node in turn, to show that the rule of storage.Store for late writes is enough.
+// TestLateWrites delays each write of a node in turn, until after later writes and even a restart.
 func TestLateWrites(t *testing.T) {
 	skipIfShort(t, "starts hundreds of nodes")
 	for n, isReached := 1, true; isReached; n++ {
@@ -137,19 +134,6 @@ func TestLateWrites(t *testing.T) {
 				}
 				isReached = s.key != ""
 			}
-		}
-	}
-}
-
-// TestLateWriteRuleIsNeeded shows that a node loses entries without the rule, within a run and across a restart.
-func TestLateWriteRuleIsNeeded(t *testing.T) {
-	for _, restarts := range []bool{false, true} {
-		lost := 0
-		for n := 1; n < 10 && lost == 0; n++ {
-			lost = lostToLateWrite(t, &lateStore{left: n, isPlain: true}, restarts, 1)
-		}
-		if lost == 0 {
-			t.Errorf("no entry was lost, so the contract asks for too much; restart: %t", restarts)
 		}
 	}
 }

@@ -1,31 +1,133 @@
 package persisttest
 
 import (
+	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"os"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
 )
+
+// This file has the stores of the first format, which kept the entries in numbered chunks, and the range of their numbers in an index.
+
+const indexKey, indexCopyKey, chunkPrefix = "gossip.infos", "gossip.infos.copy", "gossip.infos."
+
+// legacyStore returns a store of the first format, and advances the time to just after its last write.
+func legacyStore(t *testing.T) *countingStore {
+	t.Helper()
+	data, err := os.ReadFile("testdata/store-0e286598.json")
+	nodetest.Must(t, err)
+	store := new(countingStore)
+	nodetest.Must(t, json.Unmarshal(data, &store.values))
+	pass(35 * time.Hour)
+	return store
+}
+
+// wantLegacyEntries starts a node twice on what was a legacyStore, and checks its entries.
+func wantLegacyEntries(t *testing.T, net *gossiptest.Network, store storage.Store) {
+	t.Helper()
+	for range 2 {
+		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
+		nodetest.WaitCaughtUp(t, g)
+		wantInfo(t, g, "kept:live", "v")
+		wantInfo(t, g, "kept:imported", "backup")
+		wantInfo(t, g, "kept:recent", "")
+		pass(cleanupTime)
+		mustStop(t, stop)
+	}
+}
+
+// TestDamagedIndex corrupts the index, its copy, or both. The node must still load its entries on every start.
+func TestDamagedIndex(t *testing.T) {
+	for _, damaged := range [][]string{{indexKey}, {indexCopyKey}, {indexKey, indexCopyKey}} {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			store := legacyStore(t)
+			for _, key := range damaged {
+				store.values[key] = []byte{}
+			}
+			wantLegacyEntries(t, net, store)
+		})
+	}
+}
+
+// TestInterruptedIndexRecovery corrupts both copies of the index in a Store that removes damaged values when they
+// are read, and fails the start that discovers this. The next start must still load all entries.
+func TestInterruptedIndexRecovery(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		disk := legacyStore(t)
+		damaged := map[string]bool{indexKey: true, indexCopyKey: true}
+		interrupted := &gossipfake.Store{Base: disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+			switch {
+			case damaged[key]:
+				delete(damaged, key)
+				return nil, errors.Join(storage.ErrDamaged, disk.Delete(ctx, key))
+			case strings.HasPrefix(key, chunkPrefix) && key != indexCopyKey:
+				return nil, errors.New("killed")
+			}
+			return disk.Get(ctx, key)
+		}}
+		if err := nodetest.New(t, nodetest.PersistentConfig(net, 1, interrupted)).Run(within(t, time.Minute)); err == nil {
+			t.Error("Run = nil for the interrupted start, want an error")
+		}
+		wantLegacyEntries(t, net, disk)
+	})
+}
+
+// TestOrphanedChunksAreDeleted plants chunks beyond the range of the index, as a crash during a write has left them. They hold a value
+// that was deleted since. The node must not load them, and must delete them.
+func TestOrphanedChunksAreDeleted(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := legacyStore(t)
+		var index struct{ First, Next int }
+		nodetest.Must(t, json.Unmarshal(store.values[indexKey], &index))
+		stale := store.values[fmt.Sprint(chunkPrefix, index.First)]
+		if !bytes.Contains(stale, []byte("kept:collected")) {
+			t.Fatal("the first chunk lacks the entry that was deleted")
+		}
+		for n := range 3 {
+			store.values[fmt.Sprint(chunkPrefix, index.Next+n)] = stale
+		}
+		wantLegacyEntries(t, net, store)
+		wantInfo(t, start(t, nodetest.PersistentConfig(net, 1, store)), "kept:collected", "")
+		for n := range 3 {
+			if _, ok := store.values[fmt.Sprint(chunkPrefix, index.Next+n)]; ok {
+				t.Errorf("chunk %d is still there", index.Next+n)
+			}
+		}
+	})
+}
+
+// TestDuplicateKeysInChunk loads chunks that contain each entry twice. A legacy chunk can have a descriptor twice.
+func TestDuplicateKeysInChunk(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := legacyStore(t)
+		for key, value := range store.values {
+			if header, infos, ok := bytes.Cut(value, []byte("\n")); ok && bytes.HasPrefix(header, []byte("grapevine infos")) {
+				store.values[key] = slices.Concat(header, []byte("\n"), infos, infos)
+			}
+		}
+		wantLegacyEntries(t, net, store)
+	})
+}
 
 // TestOldStoreDoesNotReviveCollectedTombstones opens a Store of legacy chunks. Its node deleted kept:collected
 // and kept:imported, ran for 30 hours, restored kept:imported with its old version, and deleted kept:recent. All
 // three tombstones are still in its chunks, but only the recent one may be loaded.
 func TestOldStoreDoesNotReviveCollectedTombstones(t *testing.T) {
-	data, err := os.ReadFile("testdata/store-0e286598.json")
-	if err != nil {
-		t.Fatal(err)
-	}
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var store countingStore
-		if err := json.Unmarshal(data, &store.values); err != nil {
-			t.Fatal(err)
-		}
-		pass(35 * time.Hour)
+		store := legacyStore(t)
 		for run := range 2 { // the second run reads what the first has rewritten
-			g, stop := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 1, &store)))
+			g, stop := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 1, store)))
 			nodetest.WaitCaughtUp(t, g)
 			wantInfo(t, g, "kept:live", "v")
 			wantInfo(t, g, "kept:imported", "backup")

@@ -57,12 +57,9 @@ func TestStoreDropsEvictedTombstones(t *testing.T) {
 				pass(2 * time.Second)
 			}
 		}
+		pass(cleanupTime)
 		mustStop(t, stop)
-		stored := 0
-		for n := range 1000 {
-			chunk, _ := store.Get(t.Context(), fmt.Sprint("gossip.infos.", n)) // most numbers are unused
-			stored += strings.Count(string(chunk), "kept:")
-		}
+		stored := countStored(t, store, "kept:")
 		if most := 4 << 20 / gossip.EntryOverhead; stored > most || stored < 4 {
 			t.Errorf("the Store has %d records after %d deletions, want 4 to %d", stored, deletions, most)
 		}

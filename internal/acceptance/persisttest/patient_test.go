@@ -42,10 +42,10 @@ type settings struct {
 	tombstoneTTL time.Duration
 }
 
-// unmergeable is the size of a value whose chunk is too large to be merged with another of that size.
+// unmergeable is the size of a value whose segment is too large to be merged with another of that size.
 const unmergeable = 270 << 10
 
-// newPatient returns a node that has stored 20 entries, each in a chunk of its own.
+// newPatient returns a node that has stored 20 entries, each in a segment of its own.
 func newPatient(t *testing.T, net *gossiptest.Network, s settings) *patient {
 	p := &patient{t: t, net: net, store: &troubledStore{journalStore: newJournalStore()}, settings: s}
 	p.start()
@@ -93,28 +93,6 @@ func (p *patient) write(g *gossip.Gossip, key string) {
 	p.t.Helper()
 	p.want[key] = "v"
 	nodetest.Must(p.t, putStored(g, key, "v"))
-}
-
-// writeUntilError writes an entry each second, until the store has an error.
-func (p *patient) writeUntilError() {
-	p.t.Helper()
-	for i := 0; p.g.Status().StoreError == nil; i++ {
-		if i == 200 {
-			p.t.Fatal("StoreError = nil after 200 writes, want an error")
-		}
-		p.queue(fmt.Sprint("kept:small", i))
-		pass(time.Second)
-	}
-}
-
-// idleUntilError waits until the store has an error.
-func (p *patient) idleUntilError() {
-	p.t.Helper()
-	for began := time.Now(); p.g.Status().StoreError == nil; pass(100 * time.Millisecond) {
-		if time.Since(began) > time.Hour {
-			p.t.Fatal("StoreError = nil after an hour, want an error")
-		}
-	}
 }
 
 // wantError checks that, after the given time, the store has an error that contains text.
@@ -167,7 +145,7 @@ func denying(isDenied func() bool) faultFunc {
 		switch {
 		case !isDenied():
 			return nil
-		case method == "Get":
+		case method == "Get" || method == "List":
 			return storage.ErrNotFound
 		}
 		return errRefused
@@ -210,6 +188,16 @@ func (s *troubledStore) Get(ctx context.Context, key string) ([]byte, error) {
 		return nil, err
 	}
 	return s.journalStore.Get(ctx, key)
+}
+
+// List returns no keys if its fault is storage.ErrNotFound.
+func (s *troubledStore) List(ctx context.Context, prefix string) ([]string, error) {
+	if err := s.errorOf("List", prefix); errors.Is(err, storage.ErrNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return s.journalStore.List(ctx, prefix)
 }
 
 func (s *troubledStore) Put(ctx context.Context, key string, value []byte) error {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,22 +37,32 @@ func stallingStore(method string, stall, thaw <-chan struct{}) hookedStore {
 }
 
 // TestStalledStoreIsAnError blocks each method of the store. The status, the log, the counter, the page and the error of a wait
-// must say so within a minute, and for as long as the call lasts.
+// must say so within a minute, and for as long as its calls block.
 func TestStalledStoreIsAnError(t *testing.T) {
-	for _, method := range []string{"Get", "Put", "Delete"} {
+	for _, method := range []string{"List", "Put", "Delete"} {
 		t.Run(method, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				stall, thaw := make(chan struct{}), make(chan struct{})
-				cfg := nodetest.PersistentConfig(net, 1, stallingStore(method, stall, thaw))
+				store := stallingStore(method, stall, thaw)
+				var isStalled atomic.Bool
+				cfg := nodetest.PersistentConfig(net, 1, hookedStore{store, func(called, _ string) error {
+					if called == method && nodetest.IsClosed(stall) {
+						isStalled.Store(true)
+					}
+					return nil
+				}})
 				log := nodetest.RecordLog(&cfg)
 				g := start(t, cfg)
 				fill(t, g, rewrites, 1)
 				close(stall)
-				for write := 0; putStored(g, "kept:0", strings.Repeat(".", 1500+write)) == nil; write++ { // until a rewrite deletes
+				for write := 0; !isStalled.Load(); write++ { // a Delete comes only after a rewrite
+					mustAdd(t, g, "kept:0", strings.Repeat(".", 1500+write))
+					pass(2 * time.Second)
 				}
+				mustAdd(t, g, "kept:0", "last")
 				pass(56 * time.Second)
 
-				want := "Store." + method + ` of "gossip.infos`
+				want := "Store." + method + ` of "gossip.`
 				if err := g.Status().StoreError; err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("StoreError = %v, want one that contains %s", err, want)
 				}

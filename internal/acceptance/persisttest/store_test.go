@@ -85,6 +85,7 @@ func TestNodeLeavesOtherKeysAlone(t *testing.T) {
 			Base:       base,
 			GetFunc:    func(ctx context.Context, key string) ([]byte, error) { use(key); return base.Get(ctx, key) },
 			PutFunc:    func(ctx context.Context, key string, v []byte) error { use(key); return base.Put(ctx, key, v) },
+			ListFunc:   func(ctx context.Context, prefix string) ([]string, error) { use(prefix); return base.List(ctx, prefix) },
 			DeleteFunc: func(ctx context.Context, key string) error { use(key); return base.Delete(ctx, key) },
 		}
 		for range 2 {
@@ -99,9 +100,9 @@ func TestNodeLeavesOtherKeysAlone(t *testing.T) {
 				t.Errorf("the node uses key %q", key)
 			}
 		}
-		for _, key := range []string{"gossip.incarnation", "gossip.node", "gossip.peers", "gossip.infos"} {
-			if !used[key] {
-				t.Errorf("the node does not use key %q", key)
+		for _, prefix := range []string{selfPrefix, segmentPrefix, "gossip.peers"} {
+			if len(storedValues(t, base, prefix)) == 0 {
+				t.Errorf("the node has no key that begins with %q", prefix)
 			}
 		}
 	})

@@ -54,9 +54,9 @@ func TestEntriesArePersistedOnce(t *testing.T) {
 func TestFrequentlyUpdatedEntryIsPersisted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk countingStore
-		store := &gossipfake.Store{Base: &disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		store := &gossipfake.Store{Base: &disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
 			time.Sleep(30 * time.Millisecond)
-			return disk.Get(ctx, key)
+			return disk.Put(ctx, key, value)
 		}}
 		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
 		nodetest.WaitCaughtUp(t, g)
@@ -71,35 +71,6 @@ func TestFrequentlyUpdatedEntryIsPersisted(t *testing.T) {
 		n, _ := strconv.Atoi(string(value))
 		if lost := (changes - n) * int(pause); err != nil || lost > int(2*time.Second) {
 			t.Errorf("after a crash, the entry is %q, %v: %v are lost", value, err, time.Duration(lost))
-		}
-	})
-}
-
-// TestOrphanedChunksAreDeleted plants chunks that no index refers to, as a crash during a write leaves them. The
-// node must delete them, because they could otherwise bring back entries after their tombstones are
-// garbage-collected.
-func TestOrphanedChunksAreDeleted(t *testing.T) {
-	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var stores [1]storage.Memory
-		nodes, stop := nodetest.StartPersistent(t, net, stores[:])
-		mustAdd(t, nodes[0], "kept:old", "v")
-		stop(0)
-		chunk, err := stores[0].Get(t.Context(), "gossip.infos.1")
-		if err != nil {
-			t.Fatal(err)
-		}
-		for n := 10; n < 13; n++ { // the index refers only to chunks below 10
-			if err := stores[0].Put(t.Context(), fmt.Sprint("gossip.infos.", n), chunk); err != nil {
-				t.Fatal(err)
-			}
-		}
-		_, stop = nodetest.StartPersistent(t, net, stores[:])
-		pass(time.Second)
-		stop(0)
-		for n := 10; n < 13; n++ {
-			if _, err := stores[0].Get(t.Context(), fmt.Sprint("gossip.infos.", n)); err == nil {
-				t.Errorf("chunk %d is still there", n)
-			}
 		}
 	})
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
+// Package overlaptest has most tests of two processes on one store. These need access to the node, or to its peers.
+
 // A ward is a patient with peers, which have no store.
 type ward struct {
 	*patient
@@ -63,9 +65,9 @@ func (w *ward) wantView(g *gossip.Gossip, bans []string, members int) {
 	}
 }
 
-// TestTakeoverInCluster changes a cluster while one of its nodes is locked out of its store. The other process is cut off, so only the
-// takeover can bring its writes to the peers. Node 99 is banned from the start.
-func TestTakeoverInCluster(t *testing.T) {
+// TestOverlapInCluster changes a cluster while one of its nodes shares its store with another process. That process is cut off, so only
+// the store can bring its writes to the peers. Node 99 is banned from the start.
+func TestOverlapInCluster(t *testing.T) {
 	for name, tt := range map[string]struct {
 		isDialOnly bool
 		byOther    func(other *gossip.Gossip) error
@@ -79,7 +81,7 @@ func TestTakeoverInCluster(t *testing.T) {
 			w.shutDown(3, 4, 5, 6, 7, 8, 9)
 		}},
 		"churn": {bans: []string{"barred:99"}, change: func(w *ward) {
-			for i := range gossip.NodeID(25) { // IDs leave and return, until after the takeover
+			for i := range gossip.NodeID(25) { // IDs leave and return
 				w.shutDown(2 + i%12)
 				w.join(2 + (i+8)%12)
 				pass(time.Second)
@@ -118,12 +120,12 @@ func TestTakeoverInCluster(t *testing.T) {
 				if tt.byOther != nil {
 					nodetest.Must(t, tt.byOther(other))
 				}
-				w.writeUntilError()
+				w.queue("kept:new")
 				tt.change(w)
-				_ = stop() // fails if the change has outlasted the lockout
+				mustStop(t, stop)
 				pass(2 * time.Minute)
-				if n, err := w.log.Count("taking the store over"), w.g.Status().StoreError; n != 1 || err != nil {
-					t.Errorf("%d takeovers, and StoreError = %v; want 1 and nil", n, err)
+				if n := w.g.Stats().StoreErrors; n != 0 {
+					t.Errorf("StoreErrors = %d, want 0:\n%s", n, w.log)
 				}
 				w.wantAll()
 				for _, peer := range w.peers {
@@ -149,4 +151,41 @@ func TestTakeoverInCluster(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestOverlapAfterLeave checks that a node which cannot merge the other's entries still keeps them in the store, even in a rewrite.
+func TestOverlapAfterLeave(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		p := newPatient(t, net, settings{size: 100})
+		_, stop := p.startOther()
+		mustStop(t, stop)
+		_, _ = p.g.Leave(t.Context()) // there is no peer to confirm it
+		pass(2 * time.Minute)
+		p.store.undo(func(int, change) bool { return true }) // calls for a rewrite
+		pass(time.Hour)
+		if missing, err := p.store.missing(p.want), p.g.Status().StoreError; len(missing) > 0 || err != nil {
+			t.Errorf("the store lacks %v, and StoreError = %v; want all entries and nil", missing, err)
+		}
+	})
+}
+
+// TestOverlapStoresNoSecondCopy lets the other process store more entries than the core merges in one step.
+func TestOverlapStoresNoSecondCopy(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		p := newPatient(t, net, settings{size: 100})
+		other, stop := p.startOther()
+		for i := range 3000 {
+			key := fmt.Sprint("kept:other", i)
+			p.want[key] = key
+			nodetest.Must(t, other.Put(t.Context(), key, []byte(key), &gossip.WriteOptions{}))
+		}
+		mustStop(t, stop)
+		before := p.store.usedWithout("")
+		p.queue("kept:new")
+		pass(time.Minute)
+		p.wantAll()
+		if after := p.store.usedWithout(""); after > before+1000 {
+			t.Errorf("the overlap has grown the store from %d to %d bytes, want at most 1000 more", before, after)
+		}
+	})
 }

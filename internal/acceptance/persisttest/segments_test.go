@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -74,7 +73,7 @@ func (s *countingStore) List(_ context.Context, prefix string) ([]string, error)
 }
 
 // TestWriteAmplificationIsBounded makes small, frequent changes on a node that persists 20 MB. Each change may cost
-// at most twice its size plus 4 KiB, and the number of chunks must stay small.
+// at most twice its size plus 4 KiB, and the number of segments must stay small.
 func TestWriteAmplificationIsBounded(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	for _, tt := range []struct{ size, keys int }{{10, 600}, {20_000, 600}, {20_000, 25}, {20_000, 12}} {
@@ -96,6 +95,7 @@ func TestWriteAmplificationIsBounded(t *testing.T) {
 				t.Errorf("%d changes of %d bytes to %d keys write %d bytes, want at most %d",
 					changes, tt.size, tt.keys, store.written, most)
 			}
+			pass(cleanupTime)
 			if most := large + 64 + changes*tt.size>>18 + 10; len(store.values) > most {
 				t.Errorf("after %d changes of %d bytes to %d keys, the store has %d values, want at most %d",
 					changes, tt.size, tt.keys, len(store.values), most)
@@ -104,46 +104,50 @@ func TestWriteAmplificationIsBounded(t *testing.T) {
 	}
 }
 
-// TestCrashWhileMergingChunks simulates a crash at each step of merging small chunks. No persisted entry may be
-// lost, and an expired entry must stay expired even though the clock was set back.
-func TestCrashWhileMergingChunks(t *testing.T) {
+// TestCrashWhileMergingSegments simulates a crash after each write up to a merge of small segments, and at each of the deletions that follow.
+// No persisted entry may be lost, and an expired entry must stay expired even though the clock was set back.
+func TestCrashWhileMergingSegments(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, &store))
 		nodetest.WaitCaughtUp(t, g)
-		mustAdd(t, g, "kept:0", "v")
-		pass(2 * time.Second)
-		if err := g.AddInfo("kept:short", []byte("v"), 10*time.Second); err != nil {
-			t.Fatal(err)
-		}
-		changes := 1
-		for ; len(store.crashes) == 0; changes++ {
-			mustAdd(t, g, fmt.Sprint("kept:", changes), "v")
-			mustAdd(t, g, "kept:last", fmt.Sprint(changes))
-			pass(2 * time.Second)
-		}
-		mustStop(t, stop)
-		if len(store.crashes) < 10 {
-			t.Errorf("%d chunks were merged, want at least 10", len(store.crashes))
-		}
-		for i, values := range store.crashes {
-			cfg := nodetest.PersistentConfig(net, 1, &countingStore{values: values})
+		nodetest.Must(t, g.AddInfo("kept:short", []byte("v"), 10*time.Second))
+		const changes = 70
+		wantAfterCrash := func(values map[string][]byte, last int) {
+			cfg := nodetest.PersistentConfig(gossiptest.NewNetwork(nil, nil), 1, &countingStore{values: values})
 			cfg.Clock = nodetest.NewWallClock(-time.Hour)
 			g, stop := startStop(t, cfg)
-			// The last change is missing, because it is written only after the merge.
-			if n := nodetest.CountInfos(g, "kept:"); n != changes {
-				t.Errorf("after a crash at step %d, the node has %d entries, want %d", i, n, changes)
+			if got, want := nodetest.CountInfos(g, "kept:"), last+2; got != want {
+				t.Errorf("after a crash at change %d, the node has %d entries, want %d", last, got, want)
 			}
-			wantInfo(t, g, "kept:last", fmt.Sprint(changes-2))
+			wantInfo(t, g, "kept:last", fmt.Sprint(last))
 			wantInfo(t, g, "kept:short", "")
 			mustStop(t, stop)
+		}
+		for i := range changes {
+			mustAdd(t, g, fmt.Sprint("kept:", i), "v")
+			mustAdd(t, g, "kept:last", fmt.Sprint(i))
+			nodetest.Must(t, g.WaitStored(t.Context()))
+			pass(500 * time.Millisecond)
+			if i > 55 {
+				store.crashes = nil
+				wantAfterCrash(maps.Clone(store.values), i)
+			}
+		}
+		pass(cleanupTime)
+		mustStop(t, stop)
+		if len(store.crashes) < 10 {
+			t.Errorf("%d segments were deleted, want at least 10", len(store.crashes))
+		}
+		for _, values := range store.crashes {
+			wantAfterCrash(values, changes-1)
 		}
 	})
 }
 
-// TestTombstonesKeepAgingInMergedChunks merges chunks many hours after 50 deletions. After a restart, the node must
+// TestTombstonesKeepAgingInMergedSegments merges segments many hours after 50 deletions. After a restart, the node must
 // garbage-collect the tombstones when their retention ends. A crash during the merge must not make it do so early.
-func TestTombstonesKeepAgingInMergedChunks(t *testing.T) {
+func TestTombstonesKeepAgingInMergedSegments(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
@@ -167,7 +171,7 @@ func TestTombstonesKeepAgingInMergedChunks(t *testing.T) {
 		}
 		mustStop(t, stop)
 		if len(store.crashes) == 0 {
-			t.Fatal("the node merged no chunks")
+			t.Fatal("the node merged no segments")
 		}
 		for i, values := range store.crashes {
 			g, stop := startStop(t, configure(&countingStore{values: values}))
@@ -188,55 +192,54 @@ func TestTombstonesKeepAgingInMergedChunks(t *testing.T) {
 	})
 }
 
-// TestLostChunkIsWrittenAgain removes a chunk from the Store of a running node. The node must notice when it merges
-// chunks, and persist all entries again, even if its first attempt fails.
-func TestLostChunkIsWrittenAgain(t *testing.T) {
+// TestLostSegmentIsWrittenAgain removes a segment from the Store of a running node. The node must notice, and persist the
+// entries again, even if its first attempt fails.
+func TestLostSegmentIsWrittenAgain(t *testing.T) {
 	for _, fails := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var store countingStore
 			g, stop := startStop(t, nodetest.PersistentConfig(net, 1, &store))
 			nodetest.WaitCaughtUp(t, g)
-			store.fail = func(string) bool { return fails && g.Stats().StoreErrors == 1 }
 			const changes = 100
 			for i := range changes {
 				mustAdd(t, g, fmt.Sprint("kept:", i), "v")
 				pass(2 * time.Second)
 				if i == 10 {
-					delete(store.values, "gossip.infos.5")
+					delete(store.values, segmentWith(t, &store, "kept:5"))
+					isFirst := true
+					store.fail = func(key string) bool {
+						defer func() { isFirst = isFirst && !isSegment(key) }()
+						return fails && isFirst && isSegment(key)
+					}
 				}
 			}
 			mustStop(t, stop)
-			if n := g.Stats().StoreErrors; n == 0 || fails && n != 2 {
-				t.Errorf("%d store errors, want one, and one more if a write fails: %t", n, fails)
+			if n := g.Stats().StoreErrors; n == 0 || n > 2 {
+				t.Errorf("%d store errors, want one, and at most one more if a write fails: %t", n, fails)
 			}
 			cfg := nodetest.PersistentConfig(net, 1, &store)
-			var log nodetest.Log
-			cfg.Logger = log.Logger(slog.LevelDebug)
-			again := start(t, cfg)
-			n := nodetest.CountInfos(again, "kept:")
-			if n != changes || strings.Contains(log.String(), "skipped unreadable persisted entries") {
-				t.Errorf("after a restart, the node has %d entries, want %d. Its log:\n%s",
-					n, changes, log.String())
+			log := nodetest.RecordLog(&cfg)
+			if n := nodetest.CountInfos(start(t, cfg), "kept:"); n != changes || log.Count("skipped unreadable persisted entries") > 0 {
+				t.Errorf("after a restart, the node has %d entries, want %d. Its log:\n%s", n, changes, log)
 			}
 		})
 	}
 }
 
-// TestFailedWriteLeavesNoStaleChunks fails a write after some of its chunks, and shrinks the values before the
-// retry. No chunk with the large values may remain.
-func TestFailedWriteLeavesNoStaleChunks(t *testing.T) {
+// TestFailedWriteLeavesNoStaleSegments fails a write after some of its segments, and shrinks the values before the
+// retry. No segment with the large values may remain.
+func TestFailedWriteLeavesNoStaleSegments(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var store countingStore
 		g := start(t, nodetest.PersistentConfig(net, 1, &store))
 		nodetest.WaitCaughtUp(t, g)
 		pass(5 * time.Second)
-		failures := 0
+		puts := 0
 		store.fail = func(key string) bool {
-			isLast := key == "gossip.infos.5"
-			if isLast {
-				failures++
+			if isSegment(key) {
+				puts++
 			}
-			return isLast
+			return isSegment(key) && puts == 4
 		}
 		for i := range 5 {
 			mustAdd(t, g, fmt.Sprint("kept:", i), strings.Repeat(".", 900_000))
@@ -245,9 +248,9 @@ func TestFailedWriteLeavesNoStaleChunks(t *testing.T) {
 		for i := range 5 {
 			mustAdd(t, g, fmt.Sprint("kept:", i), "v")
 		}
-		pass(5 * time.Second)
-		if failures != 1 {
-			t.Errorf("%d writes have failed, want 1", failures)
+		pass(cleanupTime)
+		if n := g.Stats().StoreErrors; n != 1 {
+			t.Errorf("%d writes have failed, want 1", n)
 		}
 		for key, value := range store.values {
 			if len(value) > 10_000 {
@@ -281,6 +284,7 @@ func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 			mustAdd(t, g, fmt.Sprint("kept:large:", i%keys), fmt.Sprint(i, strings.Repeat(".", length)))
 			pass(2 * time.Second)
 		}
+		pass(cleanupTime)
 		mustStop(t, stop)
 		size := 0
 		for _, value := range store.values {

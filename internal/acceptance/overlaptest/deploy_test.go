@@ -1,13 +1,13 @@
 package overlaptest
 
 import (
-	"errors"
 	"fmt"
-	"strings"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -20,8 +20,10 @@ func (w *world) deploy(oldSettings settings, size int) (old, next *process) {
 	old = w.start("old", oldSettings)
 	old.load("before", 30, size)
 	next = w.start("new", oldSettings.of(current))
-	old.fill("old", 12, 100)
-	w.must(old.commit(change{key: "before0"}, time.Hour))
+	old.fillBeside("old", 12, 100)
+	if err := old.commit(change{key: "before0"}, time.Minute); old.release == current {
+		w.must(err)
+	}
 	return old, next
 }
 
@@ -36,48 +38,72 @@ func (w *world) survivor(s settings, size int) *process {
 	return next
 }
 
-// TestTakeover checks the course of a takeover: the survivor is refused and says so, warns once, and then has both its own
-// writes and those of its predecessor.
-func TestTakeover(t *testing.T) {
-	withEachPredecessor(t, func(t *testing.T, s settings) {
-		aimed(t, func(w *world) {
-			old, next := w.deploy(s, 100)
-			if err := next.storeNew(5 * time.Second); !errors.Is(err, gossip.ErrOtherStore) {
-				w.t.Errorf("beside the old process, Put with Stored = %v, want %v", err, gossip.ErrOtherStore)
-			}
-			if len(next.logged(refusalText)) == 0 {
-				w.t.Errorf("the log is %q, want a line with %q", next.logged(""), refusalText)
-			}
-			w.must(old.shutdown())
+// endings returns the ways in which a process ends, by name.
+func endings() map[string]func(*process) {
+	return map[string]func(*process){
+		"stopped": func(p *process) { _ = p.shutdown() }, // the ledger takes nil for a confirmation
+		"killed":  (*process).crash,
+	}
+}
 
-			next.wantStoring()
-			next.wantShown()
-			w.wantIntact(pod())
-			lines := next.logged(takeoverText)
-			if len(lines) != 1 || !strings.HasPrefix(lines[0], `level=WARN msg="`+takeoverText) {
-				w.t.Errorf("the takeover has logged %q, want one warning that begins with %q", lines, takeoverText)
+// TestBothStore checks that neither process of a deploy waits for the other or reports a problem, and that each shows the other's
+// writes once it has written itself.
+func TestBothStore(t *testing.T) {
+	aimed(t, func(w *world) {
+		old, next := w.deploy(pod(), 100)
+		for range 150 {
+			for _, p := range []*process{old, next} {
+				w.must(p.storeNew(time.Second))
+				time.Sleep(time.Second)
+				p.wantShown()
 			}
-		})
+		}
+		w.must(old.shutdown())
+		w.must(next.shutdown())
+		w.wantIntact(pod())
+		for _, p := range []*process{old, next} {
+			if err := p.falseAlarm(); err != nil || p.node.storeErrors() > 0 {
+				w.t.Errorf("%s: StoreErrors = %d, want 0, and no alarm: %v", p.addr, p.node.storeErrors(), err)
+			}
+		}
 	})
 }
 
-// TestNoTakeoverFromBusyProcess checks that a process does not take the store from one that keeps writing.
-func TestNoTakeoverFromBusyProcess(t *testing.T) {
-	withEachPredecessor(t, func(t *testing.T, s settings) {
-		aimed(t, func(w *world) {
-			old, next := w.deploy(s, 100)
-			next.queueNew()
-			for range 120 {
-				time.Sleep(5 * time.Second)
-				w.must(old.storeNew(time.Second))
+// TestEarlyShutdown stops the survivor before it has looked at the store again. It must store its queued writes.
+func TestEarlyShutdown(t *testing.T) {
+	aimed(t, func(w *world) {
+		w.must(w.survivor(pod(), 100).shutdown())
+		w.wantIntact(pod())
+	})
+}
+
+// TestWithdrawnDeploy withdraws the new process, twice. The old one must go on storing, and be as quiet as before.
+func TestWithdrawnDeploy(t *testing.T) {
+	aimed(t, func(w *world) {
+		old := w.start("old", pod())
+		old.load("before", 30, 100)
+		for _, name := range []string{"first", "second"} {
+			withdrawn := w.start(name, pod())
+			withdrawn.fill(name, 12, 100)
+			withdrawn.compact()
+			w.must(withdrawn.shutdown())
+			w.must(old.storeNew(time.Second))
+			time.Sleep(5 * time.Hour)
+		}
+		old.wantShown()
+		w.wantIntact(pod())
+
+		var writes atomic.Int64
+		old.inject(func(c call, _ *rand.Rand) fault {
+			if c.isWrite() {
+				writes.Add(1)
 			}
-			if got := w.takeovers(); got != 0 {
-				w.t.Errorf("takeovers = %d, want 0", got)
-			}
-			w.must(old.shutdown())
-			next.wantStoring()
-			w.wantIntact(pod())
+			return fault{}
 		})
+		time.Sleep(time.Hour)
+		if got := writes.Load(); got > 60 {
+			w.t.Errorf("writes in an idle hour = %d, want only those of two checkpoints", got)
+		}
 	})
 }
 
@@ -107,8 +133,7 @@ func TestLastWritesOfPredecessor(t *testing.T) {
 	}
 }
 
-// TestIdlePredecessor checks that a predecessor which has changed no entry costs the survivor no wait, although its Shutdown
-// writes to the store.
+// TestIdlePredecessor checks that the Shutdown of a predecessor which has changed no entry does not disturb the survivor.
 func TestIdlePredecessor(t *testing.T) {
 	withEachPredecessor(t, func(t *testing.T, s settings) {
 		aimed(t, func(w *world) {
@@ -116,20 +141,18 @@ func TestIdlePredecessor(t *testing.T) {
 			old.load("before", 30, 100)
 			next := w.start("new", pod())
 			time.Sleep(5 * time.Second)
-			w.must(old.shutdown())
+			if err := old.shutdown(); s.release == current {
+				w.must(err)
+			}
 			time.Sleep(20 * time.Minute)
-			if err := next.storeNew(time.Second); err != nil {
-				w.t.Errorf("Put with Stored = %v, want nil", err)
-			}
-			if err := next.shutdown(); err != nil {
-				w.t.Errorf("Shutdown = %v, want nil", err)
-			}
+			w.must(next.storeNew(time.Second))
+			w.must(next.shutdown())
 			w.wantIntact(pod())
 		})
 	})
 }
 
-// TestNearlyFull checks that a takeover needs no room for a second copy of the entries.
+// TestNearlyFull checks that a deploy needs no room for a second copy of the entries.
 func TestNearlyFull(t *testing.T) {
 	for _, tt := range []struct{ entries, percent int }{
 		{entries: 100, percent: 60},
@@ -160,7 +183,7 @@ func TestNearlyFull(t *testing.T) {
 	}
 }
 
-// TestSlowStore checks that a takeover also ends on a store whose calls all take long.
+// TestSlowStore checks that the survivor also stores on a store whose calls all take long.
 func TestSlowStore(t *testing.T) {
 	for _, latency := range []time.Duration{200 * time.Millisecond, time.Second, 5 * time.Second} {
 		t.Run(latency.String(), func(t *testing.T) {
@@ -176,8 +199,8 @@ func TestSlowStore(t *testing.T) {
 	}
 }
 
-// TestTwoTakeOver lets two processes wait for a third, so that they take the store over at almost the same time.
-func TestTwoTakeOver(t *testing.T) {
+// TestTwoSuccessors lets two processes find the writes of a third, and compact the store, at almost the same time.
+func TestTwoSuccessors(t *testing.T) {
 	t.Parallel()
 	const window = 24 * time.Millisecond
 	step := window / time.Duration(workload{short: 2, complete: 16, full: 96}.size())
@@ -185,24 +208,22 @@ func TestTwoTakeOver(t *testing.T) {
 		t.Run(offset.String(), func(t *testing.T) {
 			aimed(t, func(w *world) {
 				old := w.start("old", pod())
-				old.load("before", 30, 40_000)
+				old.load("before", 30, 4000)
 				a := w.start("a", pod())
 				b := w.start("b", pod())
 				old.fill("old", 12, 100)
 				w.must(old.shutdown())
 
-				w.ledger.enter(duringRace)
-				for range 5 {
-					a.queue(change{key: a.newKey(), value: valueOf("a", 40_000)})
+				var writers sync.WaitGroup
+				for _, p := range []*process{a, b} {
+					p.queueNew()
+					writers.Go(p.compact)
+					time.Sleep(offset)
 				}
-				time.Sleep(offset)
-				b.queueNew()
+				writers.Wait()
 				time.Sleep(maxOutage)
-				if w.takeovers() == 0 {
-					w.t.Error("takeovers = 0, want at least 1")
-				}
-				_ = a.shutdown() // one of the two has been refused the store
-				_ = b.shutdown()
+				w.must(a.shutdown())
+				w.must(b.shutdown())
 				w.wantIntact(pod())
 			})
 		})
@@ -231,8 +252,8 @@ func TestOneOfTwoStops(t *testing.T) {
 	}
 }
 
-// TestOtherWakesAtEveryCall lets an idle process make one write at each call of the new process's takeover. Then both stop, as
-// in a deploy that is abandoned. The write may be lost in the race, but nothing older may.
+// TestOtherWakesAtEveryCall lets an idle process make one write at each call of the new process's first write. Then both stop,
+// as in a deploy that is abandoned.
 func TestOtherWakesAtEveryCall(t *testing.T) {
 	t.Parallel()
 	withEachPredecessor(t, func(t *testing.T, s settings) {
@@ -241,7 +262,6 @@ func TestOtherWakesAtEveryCall(t *testing.T) {
 				t.Run(fmt.Sprintf("%d_bytes_%v_ahead", size, lead), func(t *testing.T) {
 					atEveryCall(t, 16, func(w *world, tg *target) {
 						old, next := w.deploy(s, size)
-						w.ledger.enter(duringRace)
 						next.queueNew()
 						next.inject(tg.triggers(func() fault {
 							w.tasks.Go(func() { _ = old.storeNew(patience) })
@@ -249,8 +269,8 @@ func TestOtherWakesAtEveryCall(t *testing.T) {
 						}))
 						time.Sleep(time.Minute)
 						next.inject(nil)
-						_ = old.shutdown() // one of the two has been refused the store
-						_ = next.shutdown()
+						_ = old.shutdown() // the previous release fails, because the store has been closed to it
+						w.must(next.shutdown())
 						w.wantIntact(pod())
 					})
 				})
