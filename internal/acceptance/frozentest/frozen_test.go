@@ -86,23 +86,40 @@ func testRelease(t *testing.T, dir string) {
 	}
 }
 
-// testKilledAgain crashes the first run of the current code, which may convert the store, before each of its writes.
+// testKilledAgain crashes the first run of the current code before each of its writes. That run lasts until the node has migrated the store,
+// and deleted the last chunk of the first format.
 func testKilledAgain(t *testing.T, m *image) {
+	const hotKey = appPrefix + "hot"
+	m.ignored = []string{hotKey}
 	var copies []string
-	parent := t.TempDir()
+	parent, calls := t.TempDir(), 0
 	m.beforeWrite = func() error {
-		copies = append(copies, filepath.Join(parent, strconv.Itoa(len(copies))))
+		calls++
+		if testing.Short() && calls > 4 && calls%16 != 0 {
+			return nil
+		}
+		copies = append(copies, filepath.Join(parent, strconv.Itoa(calls-1)))
 		return copyOpenStore(copies[len(copies)-1], m.dir)
 	}
 	want := m.want
-	m.run(t, want.Time.Add(downtime), func(m *image) { m.with(gossip.Config{}, m.wantAll) })
-	if len(copies) == 0 {
-		t.Fatal("the node has written nothing")
+	var ended time.Time
+	m.run(t, want.Time.Add(downtime), func(m *image) {
+		m.with(gossip.Config{}, func(ctx context.Context, g *gossip.Gossip) {
+			m.wantAll(ctx, g)
+			for range 8 { // the garbage makes the node rewrite its store
+				check(m.t, g.Put(ctx, hotKey, make([]byte, 50_000), &gossip.WriteOptions{Stored: true}))
+			}
+			time.Sleep(3 * time.Minute)
+		})
+		ended = time.Now()
+	})
+	if chunks, err := filepath.Glob(filepath.Join(m.dir, "key-gossip.infos.[0-9]*")); err != nil || len(chunks) > 0 {
+		t.Fatalf("the migration has left %d chunks (error: %v), want none", len(chunks), err)
 	}
-	for i, dir := range copies {
-		t.Run(fmt.Sprintf("after %d calls", i), func(t *testing.T) {
-			crashed := &image{dir: dir, want: want}
-			crashed.run(t, want.Time.Add(2*downtime), func(m *image) { m.with(gossip.Config{}, m.wantAll) })
+	for _, dir := range copies {
+		t.Run(fmt.Sprintf("after %s calls", filepath.Base(dir)), func(t *testing.T) {
+			crashed := &image{dir: dir, want: want, ignored: m.ignored}
+			crashed.run(t, ended.Add(time.Minute), func(m *image) { m.with(gossip.Config{}, m.wantAll) })
 		})
 	}
 }
