@@ -7,7 +7,7 @@
 //	later.zip   the files that the node wrote and deleted next in a run in which it was not killed, in order
 //
 // Replaying a part of later.zip on store/ gives the directory that a crash at that moment would have left. The archive covers a
-// merge of small chunks, a rewrite of more than one chunk, and a clean stop. Writers and tests run in virtual time, so that
+// merge of small values of the store, a rewrite of more than one value, and a clean stop. Writers and tests run in virtual time, so that
 // no TTL depends on today's date.
 //
 // A store has as much as its release had. Release 1 persisted only an incarnation and had no filestore, so its values are in

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -245,12 +244,22 @@ func (w *writer) compact(g *gossip.Gossip) history {
 			check(w.T, g.WaitStored(w.Context()))
 			synctest.Wait()
 			h.Writes = append(h.Writes, next)
-			if moments := w.store.compaction(first, phase.minBytes); moments != nil {
-				for _, calls := range moments {
-					h.Crashes = append(h.Crashes, crash{During: phase.name, Time: time.Now().UTC(), Calls: calls, Stored: len(h.Writes) - 1})
-				}
-				break
+			puts := w.store.compaction(first, phase.minBytes)
+			if puts == nil {
+				continue
 			}
+			for _, calls := range puts {
+				h.Crashes = append(h.Crashes, crash{During: phase.name, Time: time.Now().UTC(), Calls: calls, Stored: len(h.Writes) - 1})
+			}
+			time.Sleep(90 * time.Second) // the node deletes what it has replaced
+			deletes := w.store.deletions(first)
+			if len(deletes) == 0 {
+				w.Fatalf("no deletion after the %s", phase.name)
+			}
+			for _, calls := range []int{deletes[0] + 1, deletes[len(deletes)-1]} {
+				h.Crashes = append(h.Crashes, crash{During: phase.name, Time: time.Now().UTC(), Calls: calls, Stored: len(h.Writes)})
+			}
+			break
 		}
 	}
 	return h
@@ -326,27 +335,34 @@ func (r *recorder) Delete(ctx context.Context, key string) error {
 	return nil
 }
 
-// compaction returns nil unless the calls from the index first on have deleted a file and written at least minBytes. It then
-// returns the numbers of calls after each Put, after the first Delete, and before the last one.
-func (r *recorder) compaction(first, minBytes int) []int {
+// compaction returns nil unless the calls from the index first on have written at least minBytes in files that have several entries. It
+// then returns the number of calls after each of those files.
+func (r *recorder) compaction(first, minBytes int) (moments []int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var moments, deletes []int
 	size := 0
 	for i := first; i < len(r.calls); i++ {
-		size += len(r.files[i])
-		if r.calls[i].IsDelete {
-			deletes = append(deletes, i)
-		} else {
+		if bytes.Count(r.files[i], []byte(appPrefix)) > 1 {
+			size += len(r.files[i])
 			moments = append(moments, i+1)
 		}
 	}
-	if len(deletes) == 0 || size < minBytes {
+	if size < minBytes {
 		return nil
 	}
-	moments = append(moments, deletes[0]+1, deletes[len(deletes)-1])
-	slices.Sort(moments)
-	return slices.Compact(moments)
+	return moments
+}
+
+// deletions returns the indexes of the calls from first on that have deleted a file.
+func (r *recorder) deletions(first int) (indexes []int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := first; i < len(r.calls); i++ {
+		if r.calls[i].IsDelete {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
 }
 
 // copyOpenStore copies the directory of a filestore without its lock file, which Windows does not let others read.

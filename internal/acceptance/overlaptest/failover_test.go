@@ -109,7 +109,7 @@ func TestDamageIsRepaired(t *testing.T) {
 		first := w.start("first", pod())
 		first.load("before", 30, 100)
 		w.must(first.shutdown())
-		w.db.truncate(w.db.largestKey())
+		w.db.truncate(w.db.largestWith(keyPrefix + "before"))
 
 		second := w.start("second", pod())
 		second.load("before", 30, 100)

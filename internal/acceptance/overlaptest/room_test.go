@@ -55,7 +55,7 @@ func TestLossWithoutRoomForRewrite(t *testing.T) {
 					p := w.start("alone", pod())
 					p.load("key", workload{short: 40, complete: 100, full: 400}.size(), 100_000)
 					w.db.setCapacity(w.db.size() + free)
-					spoil(w.db, w.db.largestKey())
+					spoil(w.db, w.db.largestWith(keyPrefix+"key"))
 					time.Sleep(time.Hour)
 					p.wantStoring()
 					w.wantIntact(pod())

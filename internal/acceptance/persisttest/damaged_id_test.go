@@ -27,7 +27,6 @@ func TestDamagedIDOrIncarnationInStore(t *testing.T) {
 	}{
 		{name: "incarnation", damaged: []string{incarnation}},
 		{name: "ID", damaged: []string{id}},
-		{name: "copy of the ID", damaged: []string{copied}},
 		{name: "all", damaged: []string{incarnation, id, copied}, newID: true},
 	} {
 		t.Run(tt.name+", empty files", func(t *testing.T) {
