@@ -31,7 +31,7 @@ func main() {
 		check(work(context.Background(), flag.Arg(0), flag.Arg(1)))
 		return
 	}
-	fmt.Printf("%-15s %10s %10s %6s %12s   %s\n", "", "released", "current", "ratio", "quartiles", "Get/Put/Delete/List, released and current")
+	fmt.Printf("%-15s %10s %10s %6s %14s %5s   %s\n", "", "released", "current", "ratio", "quartiles", "CPU", "Get/Put/Delete/List, released and current")
 	for _, m := range []struct {
 		name    string
 		measure func(*pair)
@@ -119,6 +119,7 @@ func (p *pair) record(costs [2]cost, operations int) {
 	for i, c := range costs {
 		t := &p.totals[i]
 		t.Time += c.Time
+		t.CPU += c.CPU
 		t.Gets += c.Gets
 		t.Puts += c.Puts
 		t.Deletes += c.Deletes
@@ -160,7 +161,8 @@ func (p *pair) starts(entries, turns int) {
 	}
 }
 
-// report prints the mean time of an operation, the ratio of those means, the quartiles of the turns' ratios, and the calls per operation.
+// report prints the mean time of an operation, the ratio of those means, the quartiles of the turns' ratios, the ratio of the CPU times,
+// and the calls per operation.
 func (p *pair) report(name string) {
 	n := float64(p.operations)
 	mean := func(c cost) string { return fmt.Sprintf("%.2f ms", c.Time.Seconds()*1000/n) }
@@ -170,6 +172,7 @@ func (p *pair) report(name string) {
 	released, current := p.totals[0], p.totals[1]
 	slices.Sort(p.ratios)
 	quartile := func(i int) float64 { return p.ratios[len(p.ratios)*i/4] }
-	fmt.Printf("%-15s %10s %10s %6.2f %.2f %.2f %.2f   %s  %s\n", name, mean(released), mean(current),
-		float64(current.Time)/float64(released.Time), quartile(1), quartile(2), quartile(3), calls(released), calls(current))
+	fmt.Printf("%-15s %10s %10s %6.2f %.2f %.2f %.2f %5.2f   %s  %s\n", name, mean(released), mean(current),
+		float64(current.Time)/float64(released.Time), quartile(1), quartile(2), quartile(3),
+		float64(current.CPU)/float64(released.CPU), calls(released), calls(current))
 }

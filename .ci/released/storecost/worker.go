@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -31,9 +32,9 @@ type request struct {
 	Count int
 }
 
-// A cost is the time of a request, and the calls of the store since the previous one.
+// A cost is the time of a request, the CPU time of the process during it, and the calls of the store since the previous one.
 type cost struct {
-	Time                       time.Duration
+	Time, CPU                  time.Duration
 	Gets, Puts, Deletes, Lists int64
 }
 
@@ -89,16 +90,22 @@ func work(ctx context.Context, place, name string) error {
 		if err := in.Decode(&r); err != nil {
 			return err
 		}
-		began := time.Now()
+		began, cpu := time.Now(), cpuTime()
 		if err := w.perform(ctx, r); err != nil {
 			return fmt.Errorf("%s: %w", r.Op, err)
 		}
 		s := w.store
-		if err := out.Encode(cost{time.Since(began), s.gets.Swap(0), s.puts.Swap(0), s.deletes.Swap(0), s.lists.Swap(0)}); err != nil {
+		if err := out.Encode(cost{time.Since(began), cpuTime() - cpu, s.gets.Swap(0), s.puts.Swap(0), s.deletes.Swap(0), s.lists.Swap(0)}); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	check(syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 func openStore(ctx context.Context, place, name string) (storage.Store, error) {
