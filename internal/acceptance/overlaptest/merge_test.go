@@ -256,35 +256,44 @@ func TestOtherSettings(t *testing.T) {
 // farFuture is a version that only a repair can replace.
 var farFuture = time.Date(2040, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// TestOldProcessUndoesNothing lets the new process change a key for good. The old one, which has been idle, then writes other keys.
-func TestOldProcessUndoesNothing(t *testing.T) {
-	for _, tt := range []struct {
-		name    string
-		version time.Time
-		repairs bool
-	}{
-		{name: "deletion"},
-		{name: "deletion_of_future_version", version: farFuture},
-		{name: "repair", version: farFuture, repairs: true},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			aimed(t, func(w *world) {
-				old := w.start("old", pod())
-				w.must(old.commit(change{key: "x", value: "mistaken", version: tt.version}, patience))
-				time.Sleep(time.Hour)
-				next := w.start("new", pod())
-				last := change{key: "x"}
-				if tt.repairs {
-					last = change{key: "x", value: "good", version: time.Now(), isRepair: true}
-				}
-				w.must(next.commit(last, patience))
-				old.overwrite(100, 100)
-				w.must(old.shutdown())
-				w.must(next.shutdown())
-				w.wantIntact(pod())
-			})
+// TestOldProcessUndoesNoDeletion lets the new process delete a key. The old one, which has been idle, then writes other keys.
+func TestOldProcessUndoesNoDeletion(t *testing.T) {
+	for _, version := range []time.Time{{}, farFuture} {
+		aimed(t, func(w *world) {
+			old := w.start("old", pod())
+			w.must(old.commit(change{key: "x", value: "mistaken", version: version}, patience))
+			time.Sleep(time.Hour)
+			next := w.start("new", pod())
+			w.must(next.erase("x"))
+			old.overwrite(100, 100)
+			w.must(old.shutdown())
+			w.must(next.shutdown())
+			w.wantIntact(pod())
 		})
 	}
+}
+
+// TestRepairAfterOverlap repairs a key during an overlap, which the old process may undo, as the comment of WriteOptions.Repair says. A second
+// repair after the overlap must last.
+func TestRepairAfterOverlap(t *testing.T) {
+	aimed(t, func(w *world) {
+		old := w.start("old", pod())
+		w.must(old.commit(change{key: "x", value: "mistaken", version: farFuture}, patience))
+		time.Sleep(time.Hour)
+		next := w.start("new", pod())
+		repair := func() { w.must(next.commit(change{key: "x", value: "good", version: time.Now(), isRepair: true}, patience)) }
+		repair()
+		old.overwrite(100, 100)
+		w.must(old.shutdown())
+
+		next.wantStoring()
+		repair()
+		w.wantIntact(pod())
+		next.compact()
+		time.Sleep(time.Hour)
+		next.wantShown()
+		w.wantIntact(pod())
+	})
 }
 
 // TestWriteCostAfterNarrowerPersist links the two processes, of which the new one persists fewer keys. It keeps the other entries in the

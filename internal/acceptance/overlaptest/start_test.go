@@ -106,8 +106,11 @@ func TestStartFaultAtEveryCall(t *testing.T) {
 				if !next.isRunning() {
 					next = w.start("third", pod())
 				}
-				next.wantShown()
+				if have := next.node.entries(); have.count("before")+have.count("small") != 42 {
+					w.t.Errorf("the new process shows %d of the 42 older entries", have.count("before")+have.count("small"))
+				}
 				next.wantStoring()
+				next.wantShown()
 				w.wantIntact(pod())
 			})
 		})

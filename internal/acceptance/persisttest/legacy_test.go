@@ -90,10 +90,11 @@ func TestOrphanedChunksAreDeleted(t *testing.T) {
 		store := legacyStore(t)
 		var index struct{ First, Next int }
 		nodetest.Must(t, json.Unmarshal(store.values[indexKey], &index))
-		stale := store.values[fmt.Sprint(chunkPrefix, index.First)]
-		if !bytes.Contains(stale, []byte("kept:collected")) {
-			t.Fatal("the first chunk lacks the entry that was deleted")
+		first := index.First
+		for !bytes.Contains(store.values[fmt.Sprint(chunkPrefix, first)], []byte("kept:collected")) {
+			first++
 		}
+		stale := store.values[fmt.Sprint(chunkPrefix, first)]
 		for n := range 3 {
 			store.values[fmt.Sprint(chunkPrefix, index.Next+n)] = stale
 		}

@@ -180,12 +180,12 @@ func TestOverlapStoresNoSecondCopy(t *testing.T) {
 			nodetest.Must(t, other.Put(t.Context(), key, []byte(key), &gossip.WriteOptions{}))
 		}
 		mustStop(t, stop)
-		before := p.store.usedWithout("")
+		before := countStored(t, p.store, "kept:other")
 		p.queue("kept:new")
 		pass(time.Minute)
 		p.wantAll()
-		if after := p.store.usedWithout(""); after > before+1000 {
-			t.Errorf("the overlap has grown the store from %d to %d bytes, want at most 1000 more", before, after)
+		if after := countStored(t, p.store, "kept:other"); after != before {
+			t.Errorf("the store had %d records of the other process, and now has %d", before, after)
 		}
 	})
 }

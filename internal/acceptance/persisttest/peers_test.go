@@ -101,9 +101,8 @@ func TestStoreWithoutPeers(t *testing.T) {
 		if strings.Contains(log.String(), "peer addresses") {
 			t.Errorf("the log has a warning:\n%s", &log)
 		}
-		if value, err := store.Get(t.Context(), "gossip.incarnation"); err != nil ||
-			string(value) != fmt.Sprint(s.Incarnation) {
-			t.Errorf("the store has incarnation %s, %v, want %d", value, err, s.Incarnation)
+		if keys := storedValues(t, store, fmt.Sprint(selfPrefix, s.Incarnation, ".")); len(keys) != 1 {
+			t.Errorf("the store has %d keys for incarnation %d, want 1", len(keys), s.Incarnation)
 		}
 	})
 }
@@ -422,7 +421,7 @@ func TestStoreErrorsForPeersAreHarmless(t *testing.T) {
 		{name: "fails", put: func(context.Context) error {
 			return errors.New("disk full")
 		}, errors: 10},
-		{name: "hangs", put: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, errors: 18},
+		{name: "hangs", put: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, errors: 6},
 		{name: "panics", put: func(context.Context) error { panic("no disk") }, errors: 10},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

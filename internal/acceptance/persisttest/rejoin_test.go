@@ -388,7 +388,7 @@ func TestSeedsChangeWhileNodeRuns(t *testing.T) {
 func copyOf(t *testing.T, store storage.Store) storage.Store {
 	t.Helper()
 	c := new(storage.Memory)
-	for _, key := range []string{"gossip.incarnation", peersKey} {
+	for key := range storedValues(t, store, "") {
 		value, err := store.Get(t.Context(), key)
 		nodetest.Must(t, errors.Join(err, c.Put(t.Context(), key, value)))
 	}

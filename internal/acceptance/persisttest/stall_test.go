@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/http/httptest"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,30 +35,19 @@ func stallingStore(method string, stall, thaw <-chan struct{}) hookedStore {
 	}}
 }
 
-// TestStalledStoreIsAnError blocks each method of the store. The status, the log, the counter, the page and the error of a wait
+// TestStalledStoreIsAnError blocks each method that a write needs. The status, the log, the counter, the page and the error of a wait
 // must say so within a minute, and for as long as its calls block.
 func TestStalledStoreIsAnError(t *testing.T) {
-	for _, method := range []string{"List", "Put", "Delete"} {
+	for _, method := range []string{"List", "Put"} {
 		t.Run(method, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				stall, thaw := make(chan struct{}), make(chan struct{})
-				store := stallingStore(method, stall, thaw)
-				var isStalled atomic.Bool
-				cfg := nodetest.PersistentConfig(net, 1, hookedStore{store, func(called, _ string) error {
-					if called == method && nodetest.IsClosed(stall) {
-						isStalled.Store(true)
-					}
-					return nil
-				}})
+				cfg := nodetest.PersistentConfig(net, 1, stallingStore(method, stall, thaw))
 				log := nodetest.RecordLog(&cfg)
 				g := start(t, cfg)
 				fill(t, g, rewrites, 1)
 				close(stall)
-				for write := 0; !isStalled.Load(); write++ { // a Delete comes only after a rewrite
-					mustAdd(t, g, "kept:0", strings.Repeat(".", 1500+write))
-					pass(2 * time.Second)
-				}
-				mustAdd(t, g, "kept:0", "last")
+				mustAdd(t, g, "kept:0", "v")
 				pass(56 * time.Second)
 
 				want := "Store." + method + ` of "gossip.`
@@ -93,6 +81,30 @@ func TestStalledStoreIsAnError(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestStalledDeleteIsReported blocks every Delete. The node must keep storing, but the log and the counter must show the stall.
+func TestStalledDeleteIsReported(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		stall, thaw := make(chan struct{}), make(chan struct{})
+		defer close(thaw)
+		cfg := nodetest.PersistentConfig(net, 1, stallingStore("Delete", stall, thaw))
+		log := nodetest.RecordLog(&cfg)
+		g := start(t, cfg)
+		close(stall)
+		fill(t, g, rewrites, rewrites.to)
+		for range 3 {
+			before := g.Stats().StoreErrors
+			pass(5 * time.Minute) // the window of the alert
+			if after := g.Stats().StoreErrors; after == before {
+				t.Errorf("StoreErrors has stayed at %d, want it to keep rising", after)
+			}
+			nodetest.Must(t, g.Put(within(t, 2*time.Minute), "kept:0", []byte("v"), &gossip.WriteOptions{Stored: true}))
+		}
+		if log.Count("the store has stalled: Store.Delete") == 0 {
+			t.Errorf("the log does not name the call:\n%s", log)
+		}
+	})
 }
 
 // TestSlowWriteIsNoError checks that a write of several minutes is not overdue while its calls return.

@@ -177,13 +177,13 @@ func TestNodeJoinsOnlyOnceStoreWorks(t *testing.T) {
 		start(t, config(net, 1))
 		cfg := config(net, 2)
 		puts := 0
-		cfg.Store = &nodetest.BrokenStore{OnPut: func() error {
-			puts++
-			if puts < 4 {
-				return errors.New("disk full")
+		cfg.Store = refusing(new(storage.Memory), func(op, key string) bool {
+			if op != "put" || !strings.HasPrefix(key, selfPrefix) {
+				return false
 			}
-			return nil
-		}}
+			puts++
+			return puts < 4
+		})
 		g := start(t, cfg)
 		// The third attempt comes after 100 + 200 ms, and the fourth 400 ms later.
 		pass(600 * time.Millisecond)
