@@ -39,11 +39,12 @@ func main() {
 		{"write", func(p *pair) { p.writes(0, 10*time.Second) }},
 		{"write_sustained", func(p *pair) { p.writes(90*time.Second, 60*time.Second) }},
 		{"burst_10000", func(p *pair) { p.bursts(10_000, 20) }},
-		{"start_1000", func(p *pair) { p.starts(1000, 60) }},
-		{"start_100000", func(p *pair) { p.starts(100_000, 20) }},
+		{"start_1000", func(p *pair) { p.starts(1000, 0, 100) }},
+		{"start_1000_busy", func(p *pair) { p.starts(1000, 20, 60) }},
+		{"start_100000", func(p *pair) { p.starts(100_000, 0, 12) }},
 		{"burst_100000", func(p *pair) { p.bursts(100_000, 1) }},
 		{"burst_1000000", func(p *pair) { p.bursts(1_000_000, 1) }},
-		{"start_1000000", func(p *pair) { p.starts(1_000_000, 3) }},
+		{"start_1000000", func(p *pair) { p.starts(1_000_000, 0, 2) }},
 	} {
 		if !regexp.MustCompile(*run).MatchString(m.name) {
 			continue
@@ -149,15 +150,17 @@ func (p *pair) bursts(entries, turns int) {
 	}
 }
 
-// starts measures starts. Each run stores a few entries one by one, which the next has to read separately.
-func (p *pair) starts(entries, turns int) {
-	const singles = 20
-	p.both("burst", entries)
+// starts measures starts. The first run stores its last 60 entries one by one. Each later one makes the given number of such writes, and
+// stops long before it may delete a segment.
+func (p *pair) starts(entries, writes, turns int) {
+	const singles = 60
+	p.both("burst", entries-singles)
+	p.both("write", singles)
 	for range turns {
-		p.both("rewind", singles)
-		p.both("write", singles)
 		p.both("stop", 0)
 		p.record(p.both("start", 0), 1)
+		p.both("rewind", writes)
+		p.both("write", writes)
 	}
 }
 
