@@ -65,8 +65,8 @@ var (
 	ErrOldVersion = errors.New("gossip: old version")
 
 	// ErrOtherStore means that the entries in [Config.Store] belong to another node or cluster, or were written by
-	// a newer release in a format that this release cannot read. [Status.StoreError] wraps it while another process
-	// writes to the Store. If that is a process of the same node, the error ends after that process has stopped.
+	// a newer release in a format that this release cannot read. [Status.StoreError] wraps it if another node
+	// has begun to use the Store, and this one has no entries there.
 	ErrOtherStore = infodb.ErrOtherStore
 
 	// ErrBadKey means that a key is empty, longer than [Limits.Key] or not valid UTF-8, that it is reserved for

@@ -117,7 +117,7 @@ type Status struct {
 	Incomplete bool
 
 	// StoreError is the error from the last write to the Store, or nil if that write succeeded. It is also set while a call
-	// of the Store is overdue, and wraps [ErrOtherStore] while another process is using the Store; see [storage.Store].
+	// of the Store is overdue, and wraps [ErrOtherStore] while the Store has only another node's entries; see [storage.Store].
 	StoreError error
 
 	Links []LinkStatus // the open links, oldest first, followed by polling clients

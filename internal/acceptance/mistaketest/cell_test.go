@@ -51,6 +51,9 @@ func (c cell) run(t *testing.T) {
 	if v := x.startVictim(); v != nil {
 		x.isArmed.Store(true)
 		_ = v.work(x)
+		if c.called == "Store.Delete" {
+			time.Sleep(90 * time.Second) // a node keeps the values that it has replaced for a minute
+		}
 		x.disturb(v)
 		err := v.work(x)
 		if v.hasStopped() && !c.mayStopNode() {
