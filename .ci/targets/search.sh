@@ -57,8 +57,10 @@ fuzzing() {
 	done <"$out/targets"
 }
 
-# store_faults checks the persisted entries after up to three faults of the store.
-store_faults() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestStoreFaults$' ./internal/node/infodb; }
+# store_faults checks the persisted entries in 10,000 histories of two or three processes with faults of the store, and after failovers.
+store_faults() {
+	GRAPEVINE_HISTORIES=$(portion 10000),$seed GOGC=400 go test -count=1 -v -timeout=1h -run='^Test(Model|Failover)' ./internal/node/infodb
+}
 
 # overlaps runs two processes on one store: first the aimed cases at every call of the store, and then the search.
 overlaps() {

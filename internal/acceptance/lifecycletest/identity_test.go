@@ -60,6 +60,9 @@ func TestNodeIDSurvivesEarlyStop(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		base := new(storage.Memory)
 		store := &gossipfake.Store{Base: base, PutFunc: func(ctx context.Context, key string, value []byte) error {
+			if !strings.HasPrefix(key, "gossip.self.") {
+				return base.Put(ctx, key, value)
+			}
 			select {
 			case <-time.After(time.Second):
 				return base.Put(ctx, key, value)
@@ -89,17 +92,16 @@ func TestFirstNodeIDOfStore(t *testing.T) {
 		want        gossip.NodeID
 	}{
 		{name: "from the configuration", configured: 5, want: 5},
-		{name: "of the infos, in place of a damaged one", index: `{"version":1,"node":7,"first":1,"next":1}`,
+		{name: "of the infos, in place of a damaged one", index: `{"version":1,"node":7,"first":1,"next":2}`,
 			damaged: true, configured: 5, want: 7},
-		{name: "of the infos that are there", index: `{"version":1,"node":7,"first":1,"next":1}`, configured: 5, want: 7},
+		{name: "of the infos that are there", index: `{"version":1,"node":7,"first":1,"next":2}`, configured: 5, want: 7},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				var store storage.Memory
 				if tt.index != "" {
-					if err := store.Put(t.Context(), "gossip.infos", []byte(tt.index)); err != nil {
-						t.Fatal(err)
-					}
+					nodetest.Must(t, store.Put(t.Context(), "gossip.infos", []byte(tt.index)))
+					nodetest.Must(t, store.Put(t.Context(), "gossip.infos.1", []byte("grapevine infos 1 946684800000000000\n")))
 				}
 				if tt.damaged {
 					if err := store.Put(t.Context(), "gossip.node", nil); err != nil {

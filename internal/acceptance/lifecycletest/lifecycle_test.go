@@ -109,7 +109,8 @@ func TestD17ShutdownIsBounded(t *testing.T) {
 				hang()
 				return nil, errors.New("too late")
 			}}
-		cfg.Store = &nodetest.BrokenStore{OnPut: func() error { hang(); return nil }, First: 1}
+		const putsOfStart = 3 // the two copies of the closed index, and the incarnation
+		cfg.Store = &nodetest.BrokenStore{OnPut: func() error { hang(); return nil }, First: putsOfStart}
 		cfg.Observer = &gossip.Observer{InfoRefused: func(string, error) { hang() }}
 		g, err := gossip.New(cfg)
 		if err != nil {
