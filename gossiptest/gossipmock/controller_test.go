@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -44,8 +46,19 @@ func waiting(t *testing.T, s storage.Store) {
 
 // node starts a node and waits for an entry that is never written.
 func node(t *testing.T) {
-	store := forgetful(t)
-	n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }})
+	// A node that cannot write during its start fails the test by itself, so only the next write reaches the mock.
+	var memory storage.Memory
+	var hasStarted atomic.Bool
+	mock := forgetful(t)
+	store := &gossipfake.Store{Base: &memory, PutFunc: func(ctx context.Context, key string, value []byte) error {
+		if hasStarted.Swap(false) {
+			return mock.Put(ctx, key, value)
+		}
+		return memory.Put(ctx, key, value)
+	}}
+	n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store, c.KeepInfos = store, []string{"order:"} }})
+	hasStarted.Store(true)
+	_ = n.Put(t.Context(), "order:1", nil, nil)
 	_, _ = n.WaitFor(t.Context(), "feature:dark", nil)
 }
 
