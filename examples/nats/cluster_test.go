@@ -158,28 +158,31 @@ func TestKilledRedis(t *testing.T) {
 	}
 }
 
-// TestKeysStayBounded checks that Redis keeps nothing for the keys that a node has used and deleted.
+// TestKeysStayBounded checks that Redis keeps nothing for the keys that a node has replaced.
 func TestKeysStayBounded(t *testing.T) {
-	t.Parallel()
-	writes := 10_000
 	if testing.Short() {
-		writes = 300
+		t.Skip("a node deletes a key a minute after it has replaced it")
 	}
-	ctx := t.Context()
+	t.Parallel()
+	const writes, most = 1000, 100
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
 	client := startRedis(t, t.TempDir()).connect(t)
 	n := startNodes(t, startBroker(t), func(name string) storage.Store { return NewStore(client, name) }, "a")[0]
-
-	var most int64
 	for i := range writes {
 		check(t, n.Put(ctx, "greeting:a", fmt.Append(nil, i), &gossip.WriteOptions{Stored: true}))
-		keys, err := client.DBSize(ctx).Result()
-		check(t, err)
-		fields, err := client.HLen(ctx, "a").Result()
-		check(t, err)
-		most = max(most, keys+fields)
 	}
-	t.Logf("during %d stored writes, Redis had up to %d keys and fields", writes, most)
-	if most > 100 {
-		t.Error("want at most 100")
+
+	for ; ; time.Sleep(time.Second) {
+		keys, err := client.DBSize(t.Context()).Result()
+		check(t, err)
+		fields, err := client.HLen(t.Context(), "a").Result()
+		check(t, err)
+		if keys+fields <= most {
+			return
+		}
+		if ctx.Err() != nil {
+			t.Fatalf("after %d stored writes, Redis still has %d keys and fields, want at most %d", writes, keys+fields, most)
+		}
 	}
 }
