@@ -41,6 +41,10 @@ func record(key, value string, stamp int64) *core.Record {
 	return core.NewRecord(body.With(key, value))
 }
 
+func sortedRecords(recs map[string]*core.Record) []*core.Record {
+	return slices.SortedFunc(maps.Values(recs), func(a, b *core.Record) int { return strings.Compare(a.Key(), b.Key()) })
+}
+
 // valuesOf returns the live values of recs by key.
 func valuesOf(recs []*core.Record) map[string]string {
 	values := map[string]string{}
@@ -269,7 +273,7 @@ func (n *node) idle(t *testing.T, d time.Duration) {
 // check fails the test unless a start would find the live records of n.
 func (n *node) check(t *testing.T) {
 	t.Helper()
-	got, want := n.s.values(t), valuesOf(slices.Collect(maps.Values(n.memory)))
+	got, want := n.s.values(t), valuesOf(sortedRecords(n.memory))
 	if !maps.Equal(got, want) {
 		t.Errorf("a start finds %d entries, which differ from the %d of the node", len(got), len(want))
 	}

@@ -17,8 +17,9 @@ var errUnrepaired = errors.New("its writer had found that the store had lost ent
 // recovery is the state of a DB whose store has lost a segment.
 //
 // Suppose that segment 9 replaces segments 1 to 8, and that a failover loses it. Segment 10 goes to the replica, and its header
-// repeats that 1 to 8 are replaced, although they now hold the only copy of their entries. After a loss, a DB therefore believes no header.
-// It takes each segment that exists for live, and says in its own headers that a start must do the same, until a rewrite is complete.
+// repeats that 1 to 8 are replaced, although they now hold the only copy of their entries. After a loss, a DB therefore believes only the
+// headers whose writers had seen no lost segment. It takes 1 to 8 for live again, and says in its own headers that a start must be as
+// wary, until a rewrite is complete.
 type recovery struct {
 	isRecovering bool
 	former       set   // the segments that were live or replaced before the loss; the rewrite replaces them all
@@ -41,18 +42,32 @@ func (sc *scan) losses() map[id]error {
 		losses[x] = sc.failures[x]
 	}
 	for _, s := range sc.frontier() {
-		if s.IsRecovering && sc.heeds && len(sc.holes) == 0 {
+		if s.IsRecovering && sc.lost == nil && len(sc.holes) == 0 {
 			losses[s.id] = readError(s.key(), errUnrepaired)
 		}
 	}
 	return losses
 }
 
-// beginRecovery returns a scan of all segments, and makes the DB forget those that it knew. first is the scan that has found a loss.
+// isSupported reports whether each segment that the writer of s had seen exists, or is replaced by s or by a segment that the scan believes.
+func (sc *scan) isSupported(s *segment) bool {
+	if s.Replaced == nil {
+		return true
+	}
+	for x := range s.Seen.all() {
+		exists := sc.segments[x] && sc.lost[x] == nil && sc.failures[x] == nil && !sc.db.unreadable[x]
+		if !exists && !sc.replaced.has(x) && !s.Replaced.has(x) {
+			return false
+		}
+	}
+	return true
+}
+
+// beginRecovery returns a wary scan of all segments, and makes the DB forget those that it knew. first is the scan that has found a loss.
 // After an error, the DB is unchanged.
 func (db *DB) beginRecovery(ctx context.Context, owner Owner, first *scan) (*scan, error) {
 	clear(first.found) // frees the memory
-	sc, err := db.scan(ctx, owner, nil, db.index.obsolete(), false)
+	sc, err := db.scan(ctx, owner, nil, db.index.obsolete(), first.failures)
 	if err != nil {
 		return nil, err
 	}

@@ -19,9 +19,11 @@ type scan struct {
 	db   *DB
 	live map[id]*liveSegment // the segments that need not be read
 
-	// heeds says whether the scan believes the headers about what is replaced; see recovery.
-	heeds    bool
 	replaced set
+
+	// lost is nil unless the store has had a loss. It then holds the segments that are known to be unreadable, and the scan does not
+	// believe every header; see recovery.
+	lost map[id]error
 
 	listing                  // the last one
 	found    map[id]*segment // the new segments, which may since have turned out to be replaced
@@ -77,7 +79,7 @@ func (sc *scan) findHoles(ctx context.Context) error {
 			needed.add(x)
 		}
 	}
-	if sc.heeds {
+	if sc.lost == nil {
 		for _, s := range sc.frontier() {
 			needed.addAll(s.Seen)
 		}
@@ -135,7 +137,7 @@ func (sc *scan) fetch(ctx context.Context, x id) error {
 		sc.failures[x] = err
 	case s != nil:
 		sc.found[x] = s
-		if sc.heeds {
+		if sc.lost == nil || sc.isSupported(s) {
 			sc.replaced.addAll(s.Replaced)
 		}
 	}
@@ -170,14 +172,14 @@ func (sc *scan) hasOwn() bool {
 	return false
 }
 
-// scan runs a scan that passes over the segments of other nodes, and adds those that it discovers to db.foreign. Unless heeds is set,
-// the scan reads the replaced segments too. live is as in the type scan.
+// scan runs a scan that passes over the segments of other nodes, and adds those that it discovers to db.foreign. live, replaced and lost
+// are as in the type scan.
 //
 // The error wraps ErrOtherStore if the store has only another node's segments. A node that has segments there too stays, or two
 // nodes that began at the same time would block each other for good.
-func (db *DB) scan(ctx context.Context, owner Owner, live map[id]*liveSegment, replaced set, heeds bool) (*scan, error) {
+func (db *DB) scan(ctx context.Context, owner Owner, live map[id]*liveSegment, replaced set, lost map[id]error) (*scan, error) {
 	for {
-		sc := &scan{db: db, live: live, heeds: heeds, replaced: union(replaced)}
+		sc := &scan{db: db, live: live, lost: lost, replaced: union(replaced)}
 		if err := sc.run(ctx); err != nil {
 			return nil, err
 		}
