@@ -39,7 +39,7 @@ type collector struct {
 // garbage is a replaced segment. Its times are monotonic.
 type garbage struct {
 	id
-	replacedAt int64   // the latest time at which it can have been replaced
+	replacedAt int64   // when a List first showed its replacement
 	dueAt      int64   // when it may be deleted
 	cohort     *cohort // nil unless an earlier run has left it
 }
@@ -100,9 +100,8 @@ func (db *DB) noteListing(l listing) {
 	db.replaced.trim(db.formerRuns, runs)
 }
 
-// inheritGarbage continues the wait for the garbage that Load has found. frontier is as in scan, and writtenAt is the wall time of the newest
-// segment.
-func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment, writtenAt int64) {
+// inheritGarbage continues the wait for the garbage that Load has found. frontier is as in scan.
+func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 	now := db.clock()
 	earlier, fresh := &cohort{}, &cohort{Wall: now.Wall, RunTime: db.meta.runTime, Segments: make(set)}
 	if len(frontier) > 0 && frontier[0].Waiting != nil {
@@ -113,7 +112,6 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment, writtenAt
 	var first, second []garbage
 	for _, g := range db.garbage {
 		runs[g.run] = true
-		g.replacedAt -= min(max(now.Wall-writtenAt, 0), int64(garbageDelay))
 		if earlier.Segments.has(g.id) {
 			g.cohort, g.dueAt = earlier, g.dueAt-waited
 			first = append(first, g)

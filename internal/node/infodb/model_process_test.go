@@ -196,7 +196,8 @@ func (p *process) store(isRewrite bool) (err error) {
 	defer func() { p.isRetry = err != nil }()
 	isRewrite = isRewrite || p.isDue || !p.isRetry && p.db.IsScattered()
 	forgettable := p.forgettable()
-	found, err := p.db.Refresh(ctx, owner.Cluster, isRewrite, p.isLost)
+	isThorough := p.isDue || isRewrite && p.chance(70)
+	found, err := p.db.Refresh(ctx, owner.Cluster, isThorough, p.isLost)
 	p.adopt(found)
 	if errors.Is(err, infodb.ErrLost) {
 		if p.tally["reports of a loss"]++; !p.isLost {
@@ -205,7 +206,7 @@ func (p *process) store(isRewrite bool) (err error) {
 		}
 		isRewrite, p.isDue = true, true
 	}
-	if err == nil && isRewrite {
+	if err == nil && isThorough {
 		for _, key := range p.forgettable() {
 			if slices.Contains(forgettable, key) { // the retention lasts for one more check of the store
 				p.tally["forgotten tombstones"]++

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // ErrOtherStore reports that the store belongs to another node or cluster, or has an unknown format. Package gossip
@@ -41,7 +42,7 @@ func (o Owner) check(owner Owner) error {
 	return nil
 }
 
-// Previous returns the writer of the newest entries that Load has found. ok is false if the store had no segments.
+// Previous returns the writer of the newest entries that Load has found. ok is false if no node had persisted any.
 func (db *DB) Previous() (owner Owner, ok bool) { return db.previous, db.hasPrevious }
 
 // CheckCluster returns an error that wraps ErrOtherStore if Load found the entries of a different cluster.
@@ -61,7 +62,7 @@ func (db *DB) ownerIn(cluster string) Owner {
 // A node that keeps its ID in the store records none in its segments, and may have another name at each start. Its segments have the
 // same origin instead. Two nodes have different origins only if neither has found anything of the other at its start.
 func (db *DB) findForeign(segments []*segment, owner Owner) map[string]error {
-	own := header{Owner: owner, Origin: db.origin}
+	own := header{Owner: owner, Origin: db.origin, Born: db.born}
 	if db.last.run == "" { // a start continues the latest run under its name, or else the latest run
 		for _, s := range segments {
 			if s.check(owner) == nil && (s.Name == owner.Name || own.Version == 0 || own.Name != owner.Name) {
@@ -69,10 +70,20 @@ func (db *DB) findForeign(segments []*segment, owner Owner) map[string]error {
 			}
 		}
 	}
+	// A store that has denied the node access may have answered that it is empty. Segments that are clearly older than that start are
+	// then the node's own.
+	const maxSkew = time.Minute
+	wasHidden := make(map[uint64]bool) // by origin
+	for _, s := range segments {
+		if own.Born-int64(s.Seq) > int64(maxSkew) {
+			wasHidden[s.Origin] = true
+		}
+	}
 	foreign := make(map[string]error)
 	for _, s := range slices.Backward(segments) {
 		err := s.check(owner)
-		isKin := s.Origin == 0 || own.Origin == 0 || s.Origin == own.Origin || own.Seen[s.run] != nil || db.seen[s.run] != nil
+		isKin := s.Origin == 0 || own.Origin == 0 || s.Origin == own.Origin || wasHidden[s.Origin] ||
+			own.Seen[s.run] != nil || db.seen[s.run] != nil
 		if err == nil && !isKin && (s.Node == 0 || s.Node != own.Node) && s.Name != own.Name && s.Name != owner.Name {
 			err = fmt.Errorf("%w: it has entries of the node named %q, but this one is named %q; give each node its own store",
 				ErrOtherStore, s.Name, owner.Name)

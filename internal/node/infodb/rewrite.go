@@ -17,8 +17,9 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	if db.problem != nil {
 		return db.problem
 	}
+	hadSpare := len(db.spares) > 0
 	defer func() {
-		if db.isFull() && !note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
+		if (hadSpare || db.isFull()) && len(db.spares) == 0 && !note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
 			db.keepSpare(ctx) // before appends take its room
 		}
 	}()
@@ -44,7 +45,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 		return nil
 	}
 	for _, p := range parts {
-		if size > 0 && size+p.size > limit {
+		if len(w.replaces) > 0 && size+p.size > limit {
 			if err := flush(); err != nil {
 				return err
 			}
@@ -86,6 +87,8 @@ type part struct {
 // A key goes with the last segment that has it, provided that each of its segments has seen the one before. Otherwise the record that
 // wins may be in an earlier segment, so the key goes with that one. If the node no longer has the key, such concurrent segments form
 // one part, because the first may hold the garbage-collected tombstone of a value in the second.
+//
+// The segments whose keys have all gone with later ones form the first part, which frees room without needing any.
 func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
 	size := 0
 	for _, rec := range all {
@@ -107,6 +110,7 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 		kept     = make(map[*core.Record]holder, len(all))
 		dropped  = make(map[string]holder)
 		recs     = make([][]*core.Record, len(db.live)) // the records that have gone with each segment at some point
+		counts   = make([]int, len(db.live))            // the number of records in each segment
 		joins    = make([]int, len(db.live))            // the last segment that must be in the same part as each
 	)
 	for i, live := range oldestFirst(db.live) {
@@ -120,6 +124,7 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 		}
 		if err == nil {
 			err = eachKey(s, &frame, func(key string) {
+				counts[i]++
 				if rec := all[key]; rec != nil {
 					h, isKnown := kept[rec]
 					moved := move(h, isKnown)
@@ -139,13 +144,18 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 		}
 	}
 
+	parts = []part{{segments: make(set)}}
 	end := -1 // the last segment of the current part
 	for i, s := range segments {
+		held := slices.DeleteFunc(recs[i], func(rec *core.Record) bool { return int(kept[rec].index) != i })
+		if isObsolete := len(recs[i])-len(held) == counts[i]; isObsolete {
+			parts[0].segments.add(s.id)
+			continue
+		}
 		if i > end {
 			parts = append(parts, part{segments: make(set)})
 		}
 		end = max(end, i, joins[i])
-		held := slices.DeleteFunc(recs[i], func(rec *core.Record) bool { return int(kept[rec].index) != i })
 		p := &parts[len(parts)-1]
 		p.segments.add(s.id)
 		p.recs, p.size = append(p.recs, held...), p.size+sizeOf(held)

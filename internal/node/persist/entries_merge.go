@@ -35,6 +35,10 @@ func (s *Entries) problemsOf(found infodb.Contents) (events []nodelog.Event) {
 		events = append(events, nodelog.Event{Level: slog.LevelError, Err: found.Foreign,
 			Text: "another node has used the store too, and this one ignores its entries"})
 	}
+	if found.Unlisted != nil {
+		events = append(events, nodelog.Event{Level: slog.LevelError, Err: found.Unlisted,
+			Text: "the store does not list all of its keys, so the next start may miss entries"})
+	}
 	s.cfg.Errors.Add(uint64(len(events)))
 	return events
 }
@@ -43,6 +47,10 @@ func (s *Entries) problemsOf(found infodb.Contents) (events []nodelog.Event) {
 func (b *batch) adopt(found infodb.Contents) {
 	s := b.s
 	s.found.events = append(s.found.events, s.problemsOf(found)...)
+	if found.OtherName != "" {
+		s.found.events = append(s.found.events, nodelog.Event{Level: slog.LevelWarn, Args: []any{"name", s.cfg.Name, "other", found.OtherName},
+			Text: "merging the entries of a process with another name; unless it is an old or new process of this node, give each its own store"})
+	}
 	s.found.needsRewrite = s.found.needsRewrite || found.NeedsRewrite
 	newer := &unmerged{byKey: make(map[string]*core.Record)}
 	for _, rec := range found.Records {
