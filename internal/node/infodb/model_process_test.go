@@ -136,7 +136,8 @@ type process struct {
 // start returns nil if the process cannot start.
 func (h *history) start(store storage.Store) *process {
 	h.starts++
-	p := &process{history: h, db: infodb.New(store, owner, core.Timers{}, h.now), memory: map[string]*core.Record{}, pending: map[string]*core.Record{}}
+	p := &process{history: h, memory: map[string]*core.Record{}, pending: map[string]*core.Record{}}
+	p.db = infodb.New(store, owner, core.Timers{}, h.now)
 	p.db.Shrink()
 	found, err := p.db.Load(context.Background(), h.starts)
 	if err != nil {

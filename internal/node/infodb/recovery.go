@@ -24,7 +24,7 @@ type recovery struct {
 	isRecovering bool
 	former       set   // the segments that were live or replaced before the loss; the rewrite replaces them all
 	disputed     set   // the segments that the headers have called replaced
-	unrepaired   error // wraps ErrLost while the store lacks records that the node has
+	unrepaired   error // wraps ErrLost while records that the node has are missing from the store
 }
 
 func lossError(cause error) error {

@@ -67,7 +67,7 @@ func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error
 	if db.problem != nil || len(db.garbage)+len(db.spares) == 0 {
 		return err
 	}
-	// A start that fails for lack of room cannot wait for earlyDelay, so it has to trust the wall clock.
+	// A start that fails because the store is full cannot wait for earlyDelay, so it has to trust the wall clock.
 	if db.startedAt-db.writtenAt >= int64(earlyDelay) {
 		for i := 0; i < len(db.garbage) && db.garbage[i].cohort != nil; i++ {
 			db.garbage[i].replacedAt = min(db.garbage[i].replacedAt, db.clock().Mono-int64(earlyDelay))

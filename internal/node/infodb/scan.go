@@ -172,7 +172,7 @@ func (sc *scan) hasOwn() bool {
 	return false
 }
 
-// scan runs a scan that passes over the segments of other nodes, and adds those that it discovers to db.foreign. live, replaced and lost
+// scan runs a scan that skips the segments of other nodes, and adds those that it discovers to db.foreign. live, replaced and lost
 // are as in the type scan.
 //
 // The error wraps ErrOtherStore if the store has only another node's segments. A node that has segments there too stays, or two

@@ -134,7 +134,7 @@ func (s *Entries) noteFindings() {
 			continue
 		}
 		s.formerKeys[key] = true
-		if rec := s.cfg.Core().Record(key); rec != nil { // the node has it from a peer, and Note has passed over it
+		if rec := s.cfg.Core().Record(key); rec != nil { // the node has it from a peer, and Note has skipped it
 			s.count(rec)
 			s.changed = append(s.changed, rec)
 		}
