@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -180,11 +181,17 @@ func TestSharedStore(t *testing.T) {
 		s.want("", "put", "--stored", "flag:a", "on")
 	}
 	b.stop(syscall.SIGTERM)
-	index, err := os.ReadFile(filepath.Join(b.dir, "key-gossip.infos"))
-	if err != nil {
-		t.Fatal(err)
+	moveSegments := func(from, to string) {
+		segments, err := filepath.Glob(filepath.Join(from, "key-gossip.log.*"))
+		for _, path := range segments {
+			err = errors.Join(err, os.Rename(path, filepath.Join(to, filepath.Base(path))))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	write(t, a.dir, "key-gossip.infos", string(index))
+	moveSegments(a.dir, t.TempDir())
+	moveSegments(b.dir, a.dir)
 	a.want("", "put", "flag:a", "off")
 	row := a.notStored()
 	a.stop(syscall.SIGTERM)

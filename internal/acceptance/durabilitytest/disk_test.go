@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 )
@@ -24,7 +25,7 @@ func TestDiskShrinksAfterDeletions(t *testing.T) {
 			c.must(c.App(0).Delete(t.Context(), fmt.Sprint("config:", i), &gossip.WriteOptions{NoWait: true}))
 		}
 		c.put(0, "config:small", "v")
-		c.RunFor(hour)
+		c.RunFor(hour + 2*time.Minute) // a node keeps the segments that it has replaced for a minute
 		if got := c.disks[0].bytes(); got > size {
 			c.Errorf("the store has %d bytes for one small key, want at most %d", got, size)
 		}
