@@ -1,6 +1,7 @@
 package infodb
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,13 +48,22 @@ func ReadValue(ctx context.Context, store storage.Store, key string, decode func
 	return nil
 }
 
-// CheckListed returns an error unless store lists key, which it has. The error wraps ErrUnlisted if List succeeds without the key.
+// CheckListed checks that store lists key, which has just been stored. The error wraps ErrUnlisted if only Get finds the key.
 func CheckListed(ctx context.Context, store storage.Store, key string) error {
 	keys, err := list(ctx, store)
-	if err == nil && !slices.Contains(keys, key) {
-		return unlistedError(key)
+	if err != nil || slices.Contains(keys, key) {
+		return err
 	}
-	return err
+	return explainUnlisted(ctx, store, key)
+}
+
+// explainUnlisted returns the error for a key that was stored, and that List has omitted. It returns nil if the store has lost the key, as
+// in a failover, because List is then right.
+func explainUnlisted(ctx context.Context, store storage.Store, key string) error {
+	if _, err := read(ctx, store, key); !errors.Is(err, storage.ErrNotFound) {
+		return cmp.Or(err, unlistedError(key))
+	}
+	return nil
 }
 
 func unlistedError(key string) error {
