@@ -189,6 +189,8 @@ func TestLateFirstWriteRaisesNoAlarm(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		second.inject(tg.suffers(fault{stall: 11 * time.Second}))
 		second.wantStoring()
+		second.inject(nil)
+		time.Sleep(time.Minute) // the stall may have just begun
 		w.must(second.shutdown())
 		if err := second.falseAlarm(); err != nil {
 			w.t.Error(err)

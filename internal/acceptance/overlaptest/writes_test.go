@@ -133,7 +133,8 @@ func (p *process) churn(size int, isStored bool) {
 func (p *process) overwrite(count, size int) {
 	p.world.t.Helper()
 	for range count {
-		p.world.must(p.send(change{key: hotKey, value: valueOf(p.newKey(), size)}, true, maxOutage))
+		value := valueOf(p.newKey(), size)[:size] // a full node accepts a value only if it is no larger than the last
+		p.world.must(p.send(change{key: hotKey, value: value}, true, maxOutage))
 	}
 }
 
