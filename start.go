@@ -26,10 +26,10 @@ import (
 // members. A node without seeds is ready immediately. The caller must call [Node.Shutdown] or [Node.Close].
 //
 // A node that reaches no ready node waits until all of its seeds are running, because one of them may hold the last copy of
-// the data. It also waits while another member does. Meanwhile its log names the missing seeds. So that nodes can start one at a time, it does not wait for a seed on
-// this machine that refuses the connection, nor for any seed if it has restored the entries of an earlier run in which it
-// was ready; see [Config.Persist]. [Config.WaitReady] removes both exceptions. A service that can rebuild its data need never
-// wait for a seed, and says so with
+// the data. It waits for the seeds of its seeds too. Meanwhile its log says what is missing. So that nodes can start one at a
+// time, it does not wait for a seed on this machine that refuses the connection, nor for any seed if it has restored the entries
+// of an earlier run in which it was ready; see [Config.Persist]. [Config.WaitReady] removes both exceptions. A service that can
+// rebuild its data need never wait for a seed, and says so with
 //
 //	Setup: (*grapevine.Node).Bootstrap
 //
@@ -131,9 +131,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 		return err
 	}
 	n.Gossip = g
-	if !c.WaitReady {
-		hook.Of(g).ExcuseSeeds()
-	}
+	hook.Of(g).AwaitSeeds(c.WaitReady)
 	// Set the descriptor before the node runs, so that no peer ever sees the member without its metadata.
 	if err := n.SetNodeDescriptor(&gossip.NodeDescriptor{Meta: c.Meta}); err != nil {
 		return err

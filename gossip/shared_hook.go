@@ -39,7 +39,10 @@ func (g *Gossip) initHook() {
 		Abandon:    g.abandon,
 		ExpectRun:  func() { g.called.Store(true) },
 
-		ExcuseSeeds: func() { g.excusesSeeds.Store(true) },
+		AwaitSeeds: func(isStrict bool) {
+			g.namesSeeds.Store(true)
+			g.excusesSeeds.Store(!isStrict)
+		},
 		ExplainWait: g.explainWait,
 		Unconfirmed: g.lostWrites,
 		HasEntries:  g.hasEntries,

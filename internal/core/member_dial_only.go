@@ -190,14 +190,17 @@ func (w *ownInfos) checkHubs() {
 	}
 }
 
-// withHubs returns the descriptor k with the node's current hubs added, if the node is dial-only.
+// withHubs returns the descriptor k with the node's current hubs added, if the node is dial-only. Any other node uses
+// the same field for the seeds that it names.
 func (w *ownInfos) withHubs(k OwnInfo) OwnInfo {
-	if !w.cfg.DialOnly {
-		return k
+	if w.cfg.DialOnly {
+		w.hubs = w.linkedHubs()
+		w.hubs = w.hubs[:min(len(w.hubs), maxNamedHubs)]
 	}
-	w.hubs = w.linkedHubs()
-	w.hubs = w.hubs[:min(len(w.hubs), maxNamedHubs)]
 	var d gossippb.NodeDescriptor
+	for _, id := range w.seeds {
+		d.Hubs = append(d.Hubs, &gossippb.Hub{NodeId: id})
+	}
 	for _, h := range w.hubs {
 		d.Hubs = append(d.Hubs, &gossippb.Hub{NodeId: h.node, Incarnation: h.inc})
 	}

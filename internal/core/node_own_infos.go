@@ -9,7 +9,8 @@ type ownInfos struct {
 	trees      *trees
 	descriptor ownInfo // its Key is empty while the node has no descriptor
 	others     []ownInfo
-	hubs       hubList // empty unless the node is dial-only
+	hubs       hubList  // empty unless the node is dial-only
+	seeds      []uint64 // see catchUp.nameSeeds
 }
 
 // ownInfo is an entry that ownInfos refreshes, with its schedule.

@@ -83,7 +83,6 @@ func TestLastNodeIsQuietIfItHasMissedADeparture(t *testing.T) {
 	})
 }
 
-// The nodes tell each other that they wait for a seed. Once the last seed runs, that news must not keep circulating.
 func TestNewClusterIsReadySoonAfterItsLastSeed(t *testing.T) {
 	inWorld(t, true, func(w *world) {
 		var seeds []string
