@@ -122,9 +122,9 @@ type Config struct {
 	// With WaitReady, until the node is ready, other members see it as draining, and so choose it for no work. A request can still
 	// reach it, for example from a member that chose the node just before it restarted. If that member still lists
 	// the node as ready, the call fails with calls.ErrDraining. If the member already lists it as draining, the
-	// node handles the call. A handler should therefore begin with [gossip.Gossip.WaitReady]. For the same reason,
-	// the program's other servers, such as one that package grpcresolver lists, should accept requests only after
-	// Start has returned.
+	// request waits until the node is ready; see [Node.Handle]. For the same reason, the program's other
+	// servers, such as one that package grpcresolver lists, should accept requests only after Start
+	// has returned.
 	WaitReady bool
 
 	// Setup is called before the node runs, and so before other members learn of it. By default nothing is called.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -367,5 +368,68 @@ func TestEmbeddedNextToAnotherType(t *testing.T) {
 	var _ gossip.Replica = both
 	if both.Done() != t.Context().Done() {
 		t.Error("Done() is not the context's")
+	}
+}
+
+// A member that restarts is called before it has the cluster's entries. Its handler must not answer from an empty replica.
+func TestHandlerWaitsUntilReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		old := gossiptest.StartNode(t, network, grapevine.Config{Name: "old"})
+		nodetest.Must(t, old.Put(t.Context(), "flag:pay", []byte("on"), nil))
+		network.SetLatency(100 * time.Millisecond)
+
+		answers := make(chan string, 2)
+		gossiptest.StartNode(t, network, grapevine.Config{Name: "new", Setup: func(n *grapevine.Node) error {
+			ask := func() {
+				value, err := n.Call(t.Context(), n.GetNodeID(), "read", nil)
+				answers <- fmt.Sprintf("%s %v", value, err)
+			}
+			time.AfterFunc(time.Millisecond, ask)
+			n.RegisterCallback("^flag:", func(string, []byte) { ask() }) // Start waits for this callback, so the handler must not
+			return n.Handle("read", func(context.Context, calls.Caller, []byte) ([]byte, error) { return n.GetInfo("flag:pay") }, nil)
+		}})
+		for range cap(answers) {
+			if got, want := <-answers, "on <nil>"; got != want {
+				t.Errorf("Call() = %s, want %s", got, want)
+			}
+		}
+	})
+}
+
+// A node that does not become ready must not leave its callers in doubt, so that they can turn to another member.
+func TestCallToWaitingNodeHasNotRun(t *testing.T) {
+	for _, isStopped := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			network := gossiptest.NewNetwork(nil, nil)
+			starting, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			nodes := make(chan *grapevine.Node, 2)
+			for _, name := range []string{"a", "b"} {
+				go grapevine.Start(starting, grapevine.Config{
+					Name: name, Cluster: "demo", Transport: network.Listen(name), Logger: slog.New(slog.DiscardHandler),
+					Seeds: []string{"mem:a", "mem:b", "mem:absent"}, WaitReady: true,
+					Setup: func(n *grapevine.Node) error {
+						nodes <- n
+						return n.Handle("read", func(context.Context, calls.Caller, []byte) ([]byte, error) {
+							t.Error("the handler has run on a node that is not ready")
+							return nil, nil
+						}, nil)
+					},
+				})
+			}
+			caller, callee := <-nodes, <-nodes
+			time.Sleep(10 * time.Second)
+			if isStopped {
+				time.AfterFunc(time.Second, func() { callee.Close() })
+			}
+			ctx, cancelCall := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancelCall()
+			if _, err := caller.Call(ctx, callee.GetNodeID(), "read", nil); !errors.Is(err, calls.ErrDraining) {
+				t.Errorf("Call() = %v, want ErrDraining", err)
+			}
+			cancel()
+			time.Sleep(time.Minute)
+		})
 	}
 }

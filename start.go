@@ -130,7 +130,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	}, nil); err != nil {
 		return err
 	}
-	n.Gossip = g
+	n.Gossip, n.isManual = g, isManual
 	hook.Of(g).AwaitSeeds(c.WaitReady)
 	// Set the descriptor before the node runs, so that no peer ever sees the member without its metadata.
 	if err := n.SetNodeDescriptor(&gossip.NodeDescriptor{Meta: c.Meta}); err != nil {

@@ -46,9 +46,6 @@ func register(node *grapevine.Node) error {
 		}
 	})
 	return work.Handle(node, func(ctx context.Context, _ calls.Caller, job string) (bool, error) {
-		if err := node.WaitReady(ctx); err != nil {
-			return false, err
-		}
 		jobs.Add(1)
 		return true, done.Publish(ctx, node, job)
 	})

@@ -35,10 +35,10 @@ var (
 	ErrUnreachable = gossip.ErrUnreachable
 
 	// ErrDraining means that the member has not run the handler, so the call can be repeated on another member. Either
-	// the member is shutting down, or it has restarted with [gossip.Config.DrainUntilReady] and is not ready, and the
-	// local node did not know of the restart yet. A member that has only called [gossip.Gossip.SetDraining] still
-	// handles calls. ErrDraining wraps ErrUnreachable.
-	ErrDraining = fmt.Errorf("%w: it is shutting down", ErrUnreachable)
+	// the member is shutting down, or it is starting and is not ready; see [gossip.Config.DrainUntilReady] and the method Handle
+	// of grapevine.Node. A member that has only called [gossip.Gossip.SetDraining] still handles calls. ErrDraining
+	// wraps ErrUnreachable.
+	ErrDraining = fmt.Errorf("%w: it is shutting down or starting", ErrUnreachable)
 
 	// ErrNoHandler means that the member has no handler for the method.
 	ErrNoHandler = errors.New("calls: no such handler")

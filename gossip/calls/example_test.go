@@ -31,10 +31,7 @@ func start(name string, join ...*grapevine.Node) *grapevine.Node {
 func Example() {
 	has := calls.NewMethod("cache.has", gossip.JSON[string](), gossip.JSON[bool](), nil)
 	serve := func(node *grapevine.Node, cache *sync.Map) error {
-		return has.Handle(node, func(ctx context.Context, _ calls.Caller, key string) (bool, error) {
-			if err := node.WaitReady(ctx); err != nil {
-				return false, err
-			}
+		return has.Handle(node, func(_ context.Context, _ calls.Caller, key string) (bool, error) {
 			_, found := cache.Load(key)
 			return found, nil
 		})

@@ -52,6 +52,8 @@ func (e *Endpoint) recordResult(started *simhook.Record, kind wire.CallKind, pay
 		r.Err = ErrPanic
 	case kind == wire.CallOK:
 		r.Payload = simhook.PayloadOf(payload)
+	case kind == wire.CallStopping:
+		r.Err = ErrDraining
 	default:
 		r.Err = &HandlerError{Text: string(payload)}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/callout"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -350,6 +351,8 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 // result converts what a handler has returned to a response.
 func result(response []byte, err error, limit int) (wire.CallKind, []byte) {
 	switch {
+	case err == hook.ErrNotRun:
+		return wire.CallStopping, nil
 	case err != nil && errors.As(err, new(badRequest)): // the target is allocated
 		return wire.CallBadRequest, []byte(errorText(err.Error()))
 	case err != nil:

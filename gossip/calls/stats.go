@@ -198,6 +198,8 @@ func (e *Endpoint) countHandled(ctx context.Context, method string, kind wire.Ca
 	var o outcome
 	var err error
 	switch kind {
+	case wire.CallStopping:
+		return // see hook.ErrNotRun
 	case wire.CallBadRequest:
 		e.stats.BadRequests++
 		o, err = failedBadRequest, ErrBadRequest

@@ -112,7 +112,8 @@ func (b *bridge) setUp(ctx context.Context, s *session, node *grapevine.Node) (e
 			return err
 		}
 	}
-	if err := node.Handle(messageMethod, b.handleMessage, &calls.Options{MaxSize: maxMessage}); err != nil {
+	// A direct message does not depend on entries, so it must not wait until the node is ready.
+	if err := calls.For(node.Gossip).Handle(messageMethod, b.handleMessage, &calls.Options{MaxSize: maxMessage}); err != nil {
 		return err
 	}
 	return node.SetNodeDescriptor(b.roster.descriptor())

@@ -24,6 +24,9 @@ const NoticeSuffix = ":stopping"
 // ErrLoss is wrapped by the error of grapevine.Node.Close if nothing has failed, except that writes may be lost.
 var ErrLoss = errors.New("writes may be lost")
 
+// ErrNotRun is what the wrapper of a call handler returns if it has not run the handler. The caller gets calls.ErrDraining.
+var ErrNotRun = errors.New("the handler has not run")
+
 // A Hook holds a Node. A type that embeds a Hook can be passed to [Of], but gains no exported method.
 type Hook struct{ node Node }
 
