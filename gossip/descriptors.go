@@ -89,7 +89,7 @@ func (g *Gossip) describe(desc *NodeDescriptor) error {
 }
 
 // ownDescriptorIn returns the descriptor in the write c if it is this node's own, and otherwise nil. As an ordinary entry it
-// could expire, or lack the fields that tell other members the node's limits, hubs and capabilities, and whether it is draining.
+// could expire, or omit the fields that tell other members the node's limits, hubs and capabilities, and whether it is draining.
 func (g *Gossip) ownDescriptorIn(c *command) *NodeDescriptor {
 	id, _ := descriptorNode(c.Key)
 	if c.Op != core.OpAdd || id == 0 || id != g.GetNodeID() {
@@ -219,7 +219,7 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc.DialOnly, desc.Hubs, desc.Draining = g.cfg.DialOnly, nil, g.draining.Load() || g.warmingUp.Load()
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {
 		desc.NodeId = cmp.Or(desc.NodeId, uint64(id))
-		// A dial-only node has no default address, because nobody can dial it.
+		// A dial-only node has no default address, because no node can dial it.
 		if desc.GetAddress().GetAddress() == "" && !desc.DialOnly {
 			desc.Address = &gossippb.UnresolvedAddr{Network: g.addr.Network(), Address: g.addr.String()}
 		}

@@ -27,7 +27,7 @@ var (
 	ErrUnsupported = errors.New("calls: member does not support calls")
 
 	// ErrDialOnly is [gossip.ErrDialOnly]. No call returns it, because a call reaches a member that sets
-	// [gossip.Config.DialOnly] through one of its hubs, and fails with ErrUnreachable if there is none.
+	// [gossip.Config.DialOnly] through one of its hubs, and fails with ErrUnreachable if it has no live hub.
 	ErrDialOnly = gossip.ErrDialOnly
 
 	// ErrUnreachable means that the connection to the member could not be opened, was refused or was lost. The error

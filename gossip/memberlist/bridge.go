@@ -25,7 +25,7 @@ const (
 	markPrefix    = "~memberlist:overtaken:" // followed by a node ID, a colon and a run; the value is a mark
 
 	// These are the attributes in the descriptor of a bridge. No code here reads repairsAttribute and exactAttribute, but
-	// they are part of the protocol: a peer may send other packets to a bridge that lacks them.
+	// they are part of the protocol: a peer may send other packets to a bridge without them.
 	bridgeAttribute   = "memberlist-bridge"
 	fullAttribute     = "memberlist-full"     // the bridge has no capacity for events, and so needs gossip
 	receiptsAttribute = "memberlist-receipts" // the bridge takes part in repairs; see repairer

@@ -17,7 +17,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
@@ -212,11 +211,6 @@ type embedder struct {
 }
 
 func newEmbedder(t *testing.T, opts ...grpc.ServerOption) embedder {
-	if race.Enabled {
-		// The automatic window sizing of gRPC 1.66 has a data race if a ping is acknowledged before it was sent, as happens
-		// when the suite replays a recorded connection. gRPC 1.85 does not have it. Fixed windows turn the sizing off.
-		opts = append(opts, grpc.InitialWindowSize(1<<20), grpc.InitialConnWindowSize(2<<20))
-	}
 	n, s := register(t, nil, func(s *grpc.Server) { grpc_health_v1.RegisterHealthServer(s, health.NewServer()) }, opts...)
 	return embedder{n, s}
 }
