@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
@@ -211,6 +212,11 @@ type embedder struct {
 }
 
 func newEmbedder(t *testing.T, opts ...grpc.ServerOption) embedder {
+	if race.Enabled {
+		// In some versions of gRPC before 1.85, the automatic window sizing has a data race if a ping is acknowledged before it was
+		// sent, as happens when the suite replays a recorded connection. Fixed windows turn the sizing off.
+		opts = append(opts, grpc.InitialWindowSize(1<<20), grpc.InitialConnWindowSize(2<<20))
+	}
 	n, s := register(t, nil, func(s *grpc.Server) { grpc_health_v1.RegisterHealthServer(s, health.NewServer()) }, opts...)
 	return embedder{n, s}
 }
