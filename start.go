@@ -131,7 +131,9 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 		return err
 	}
 	n.Gossip, n.isManual = g, isManual
-	hook.Of(g).AwaitSeeds(c.WaitReady)
+	if !c.WaitReady {
+		hook.Of(g).ExcuseSeeds()
+	}
 	// Set the descriptor before the node runs, so that no peer ever sees the member without its metadata.
 	if err := n.SetNodeDescriptor(&gossip.NodeDescriptor{Meta: c.Meta}); err != nil {
 		return err

@@ -224,9 +224,6 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 			desc.Address = &gossippb.UnresolvedAddr{Network: g.addr.Network(), Address: g.addr.String()}
 		}
 	}
-	if g.namesSeeds.Load() && g.checkInfo(MakeNodeIDKey(math.MaxInt64), proto.Size(desc)+core.MaxSeedsSize) == nil {
-		desc.Capabilities |= uint64(wire.CapNamesSeeds)
-	}
 	return desc
 }
 

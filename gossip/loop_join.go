@@ -33,7 +33,7 @@ type joining struct {
 	whyNotReady     func() error
 	endWarmUp       func() bool
 
-	excusesSeeds bool          // see hook.Node.AwaitSeeds
+	excusesSeeds bool          // see hook.Node.ExcuseSeeds
 	hasEntries   chan struct{} // see hook.Node.HasEntries
 	extensions   *hook.Node
 	noteReady    func() // tells the Store

@@ -39,10 +39,7 @@ func (g *Gossip) initHook() {
 		Abandon:    g.abandon,
 		ExpectRun:  func() { g.called.Store(true) },
 
-		AwaitSeeds: func(isStrict bool) {
-			g.namesSeeds.Store(true)
-			g.excusesSeeds.Store(!isStrict)
-		},
+		ExcuseSeeds: func() { g.excusesSeeds.Store(true) },
 		ExplainWait: g.explainWait,
 		Unconfirmed: g.lostWrites,
 		HasEntries:  g.hasEntries,

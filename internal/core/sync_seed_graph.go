@@ -5,7 +5,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
-	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // Suppose that A holds the data and is the seed of B, which is the seed of C. B and C restart, and can reach only each other.
@@ -19,14 +18,12 @@ const (
 	// maxNamedSeeds is the maximum number of IDs in a descriptor's list of seeds, including the node's own.
 	maxNamedSeeds = 32
 
-	// MaxSeedsSize is the maximum number of bytes that a node adds to its descriptor to name its seeds.
-	MaxSeedsSize = maxNamedSeeds * 14
-)
+	// allMembers stands for every member in a list of seeds. It replaces a list that is too long.
+	allMembers = 0
 
-// namesSeeds reports whether the node with the descriptor d follows rule U10.
-func namesSeeds(d *gossippb.NodeDescriptor) bool {
-	return wire.Caps(d.GetCapabilities()).Has(wire.CapNamesSeeds)
-}
+	// The maximum sizes of an element of the list, in bytes.
+	namedSeedSize, allMembersSize = 14, 3
+)
 
 // descriptorOfNode returns the descriptor of the node with the given ID, or nil.
 func (e *env) descriptorOfNode(node uint64) *gossippb.NodeDescriptor {
@@ -40,19 +37,33 @@ func (e *env) descriptorOfNode(node uint64) *gossippb.NodeDescriptor {
 func (u *catchUp) nameSeeds() {
 	var named []uint64
 	// The list of a dial-only node would be taken for its hubs, and such a node is not a seed of any other.
-	if u.seedsFoundAt != 0 && !u.waivesSeeds() && !u.cfg.DialOnly && u.findsNoneReady() && namesSeeds(u.descriptorOfNode(u.node)) {
+	if u.seedsFoundAt != 0 && !u.waivesSeeds() && !u.cfg.DialOnly && u.findsNoneReady() && u.ownInfos.hasRoom(allMembersSize) {
 		named = append([]uint64{u.node}, u.overlay.SeedMembers()...) // its own ID keeps the list from being empty
+		if len(named) > maxNamedSeeds || !u.ownInfos.hasRoom(len(named)*namedSeedSize) {
+			named = []uint64{allMembers}
+		}
 	}
-	u.ownInfos.setSeeds(named[:min(len(named), maxNamedSeeds)])
+	u.ownInfos.setSeeds(named)
 }
 
-// awaitsOthersSeeds reports whether the node's seeds lead, directly or through their own seeds, to a node that is not a live
-// member or has not found all of its seeds.
+// awaitsOthersSeeds reports whether the node waits under rule U10.
 func (u *catchUp) awaitsOthersSeeds() bool {
-	if u.waivesSeeds() || !namesSeeds(u.descriptorOfNode(u.node)) {
+	// A node that cannot name its seeds must not wait, because its seeds may be waiting for it.
+	if u.waivesSeeds() || !u.ownInfos.hasRoom(allMembersSize) {
 		return false
 	}
-	isVisited := map[uint64]bool{u.node: true}
+	if id := u.findAwaited(); id != 0 {
+		u.awaited, u.awaitedAt = id, u.now.Mono
+		return true
+	}
+	// If the awaited node is gone, allMembers no longer leads to it. The nodes whose seed it was need time to withdraw their lists.
+	return u.awaited != 0 && !u.isLive(u.awaited) && u.now.Mono < u.awaitedAt+settlePings*u.cfg.Timers.Ping
+}
+
+// findAwaited follows the lists from the node's own seeds. It returns the ID of a node on the way that is not a live member or
+// has no list, or 0 if there is none.
+func (u *catchUp) findAwaited() uint64 {
+	isVisited := map[uint64]bool{}
 	for pending := u.overlay.SeedMembers(); len(pending) > 0; {
 		id := pending[len(pending)-1]
 		pending = pending[:len(pending)-1]
@@ -60,15 +71,31 @@ func (u *catchUp) awaitsOthersSeeds() bool {
 			continue
 		}
 		isVisited[id] = true
-		d := u.descriptorOfNode(id)
-		if m, ok := u.overlay.Member(id); !ok || m.IsLost || namesSeeds(d) && len(d.Hubs) == 0 {
-			return true
-		}
-		for _, seed := range d.GetHubs() {
-			pending = append(pending, seed.GetNodeId())
+		switch id {
+		case allMembers:
+			for m := range u.overlay.MembersAfter(u.node) {
+				if !m.IsLost {
+					pending = append(pending, m.Node)
+				}
+			}
+		case u.node:
+		default:
+			seeds := u.descriptorOfNode(id).GetHubs()
+			if !u.isLive(id) || len(seeds) == 0 {
+				return id
+			}
+			for _, seed := range seeds {
+				pending = append(pending, seed.GetNodeId())
+			}
 		}
 	}
-	return false
+	return 0
+}
+
+// isLive reports whether the node with the given ID is a live member.
+func (u *catchUp) isLive(node uint64) bool {
+	m, ok := u.overlay.Member(node)
+	return ok && !m.IsLost
 }
 
 // AwaitsOthersSeeds reports whether the node has found its own seeds and no ready node, but waits under rule U10.
@@ -79,4 +106,9 @@ func (w *ownInfos) setSeeds(seeds []uint64) {
 	if !slices.Equal(seeds, w.seeds) {
 		w.seeds, w.descriptor.at = seeds, w.now.Mono
 	}
+}
+
+// hasRoom reports whether the node's size limits allow it to add the given number of bytes to its descriptor.
+func (w *ownInfos) hasRoom(size int) bool {
+	return w.cfg.Limits.allowSizes(len(w.descriptor.Key), len(w.descriptor.Value)+size)
 }

@@ -73,10 +73,9 @@ type Node struct {
 	// not report that the node has not been started.
 	ExpectRun func()
 
-	// AwaitSeeds gives the node the rules of grapevine.Start: it also waits for the seeds of its seeds (rule U10). Unless isStrict is
-	// true, it excuses some seeds (see core.Config.ExcusesSeeds), and Bootstrap lets it become ready although its own limits keep
-	// entries from it. It must be called before the node has a descriptor.
-	AwaitSeeds func(isStrict bool)
+	// ExcuseSeeds gives the node the rules of grapevine.Start without WaitReady; see core.Config.ExcusesSeeds. Bootstrap then
+	// also lets the node become ready although its own limits keep entries from it. It must be called before the node has a descriptor.
+	ExcuseSeeds func()
 
 	// ExplainWait makes the node log why it is not ready, with the given advice if a bootstrap would help, until stop is called.
 	ExplainWait func(advice string) (stop func())
