@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -129,5 +130,28 @@ func TestNewClusterIsReadyAlthoughListsExceedOneLimit(t *testing.T) {
 	})
 	if ready != size {
 		t.Errorf("%d of %d nodes are ready", ready, size)
+	}
+}
+
+func TestListsOfSeedsAreNoMemberEvents(t *testing.T) {
+	ready := countReady(t, func(c *newCluster) {
+		watch := func(n *grapevine.Node) error {
+			events := n.WatchMembers(c.ctx)
+			c.tasks.Go(func() {
+				for e := range events {
+					if e.Kind == members.Updated && c.ctx.Err() == nil {
+						t.Errorf("%v, although the application has changed nothing", e)
+					}
+				}
+			})
+			return nil
+		}
+		c.start(grapevine.Config{Name: "b", Setup: watch}, "a")
+		c.start(grapevine.Config{Name: "c"}, "b")
+		time.Sleep(10 * time.Second)
+		c.start(grapevine.Config{Name: "a"}, "c")
+	})
+	if ready != 3 {
+		t.Errorf("%d of 3 nodes are ready", ready)
 	}
 }
