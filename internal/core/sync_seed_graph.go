@@ -61,7 +61,7 @@ func (u *catchUp) awaitsOthersSeeds() bool {
 }
 
 // findAwaited follows the lists from the node's own seeds. It returns the ID of a node on the way that is not a live member or
-// has no list, or 0 if there is none.
+// has no list, or else 0.
 func (u *catchUp) findAwaited() uint64 {
 	isVisited := map[uint64]bool{}
 	for pending := u.overlay.SeedMembers(); len(pending) > 0; {
