@@ -3,7 +3,6 @@ package core_test
 import (
 	"testing"
 
-	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -251,14 +250,7 @@ func TestLostPeerReturns(t *testing.T) {
 	w, p := joinedNode(t, false)
 	p.send(frame(advert(backlogOrigin, 1000)))
 	p.close()
-	p = w.admitted(t, 10, 1, wire.Chord)
-	seeds, err := (&gossippb.NodeDescriptor{Hubs: []*gossippb.Hub{{NodeId: p.id}}}).MarshalVT() // rule U10
-	if err != nil {
-		t.Fatal(err)
-	}
-	o := core.Origin{Node: p.id, Incarnation: p.inc}
-	p.send(frame(info(o, 2, "node:10", descriptor(p.id)+string(seeds), 2, 0), claim(o, 1, 2)))
-	keepUp(w, p, 10*second, agreement(w, 16, 0))
+	keepUp(w, w.admitted(t, 10, 1, wire.Chord), 10*second, agreement(w, 16, 0))
 	wantReady(t, w, "after 10 s", true)
 }
 

@@ -33,11 +33,16 @@ func (e *env) descriptorOfNode(node uint64) *gossippb.NodeDescriptor {
 	return nil
 }
 
+// followsSeeds reports whether rule U10 applies. A node that cannot name its seeds must not wait, because they may be waiting for it.
+func (u *catchUp) followsSeeds() bool {
+	return u.cfg.NamesSeeds && !u.waivesSeeds() && u.ownInfos.hasRoom(allMembersSize)
+}
+
 // nameSeeds updates the list of seeds in the node's descriptor. A node that joins a ready cluster never has one.
 func (u *catchUp) nameSeeds() {
 	var named []uint64
 	// The list of a dial-only node would be taken for its hubs, and such a node is not a seed of any other.
-	if u.seedsFoundAt != 0 && !u.waivesSeeds() && !u.cfg.DialOnly && u.findsNoneReady() && u.ownInfos.hasRoom(allMembersSize) {
+	if u.seedsFoundAt != 0 && u.followsSeeds() && !u.cfg.DialOnly && u.findsNoneReady() {
 		named = append([]uint64{u.node}, u.overlay.SeedMembers()...) // its own ID keeps the list from being empty
 		if len(named) > maxNamedSeeds || !u.ownInfos.hasRoom(len(named)*namedSeedSize) {
 			named = []uint64{allMembers}
@@ -48,8 +53,7 @@ func (u *catchUp) nameSeeds() {
 
 // awaitsOthersSeeds reports whether the node waits under rule U10.
 func (u *catchUp) awaitsOthersSeeds() bool {
-	// A node that cannot name its seeds must not wait, because its seeds may be waiting for it.
-	if u.waivesSeeds() || !u.ownInfos.hasRoom(allMembersSize) {
+	if !u.followsSeeds() {
 		return false
 	}
 	if id := u.findAwaited(); id != 0 {
