@@ -55,10 +55,12 @@ func TestOutcomeOfShutdownIsLogged(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				cfg := nodetest.ConfigWithResolver(net, 1)
 				cfg.Name = "web-1"
-				p, peer := nodetest.Launch(t, cfg), nodetest.Launch(t, nodetest.ConfigWithResolver(net, 2))
+				peerCfg := nodetest.ConfigWithResolver(net, 2)
+				p := nodetest.Launch(t, cfg)
+				nodetest.Launch(t, peerCfg)
 				pass(5 * time.Second)
 				if tc.isCutOff {
-					peer.Cancel()
+					net.Silence(peerCfg.Transport.Addr())
 					mustAdd(t, p.Gossip, "last", "")
 					pass(time.Second)
 				}
