@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -281,7 +282,9 @@ func TestRepairAfterOverlap(t *testing.T) {
 		w.must(old.commit(change{key: "x", value: "mistaken", version: farFuture}, patience))
 		time.Sleep(time.Hour)
 		next := w.start("new", pod())
-		repair := func() { w.must(next.commit(change{key: "x", value: "good", version: time.Now(), isRepair: true}, patience)) }
+		repair := func() {
+			w.must(next.commit(change{key: "x", value: "good", version: time.Now(), isRepair: true}, patience))
+		}
 		repair()
 		old.overwrite(100, 100)
 		w.must(old.shutdown())
@@ -319,5 +322,28 @@ func TestWriteCostAfterNarrowerPersist(t *testing.T) {
 		if got := w.db.takeUsage().written / writes; got > limit {
 			w.t.Errorf("a write of 10 bytes stores %d bytes, want at most %d", got, limit)
 		}
+	})
+}
+
+// TestBothCompactRestoredEntries lets two processes compact the same restored entries at the same time, so that each finds a copy of
+// them in the other's segment. Neither may then leave the entries to the other.
+func TestBothCompactRestoredEntries(t *testing.T) {
+	aimed(t, func(w *world) {
+		first := w.start("first", pod())
+		first.load("before", 30, 2000)
+		w.must(first.shutdown())
+
+		both := []*process{w.start("old", pod()), w.start("new", pod())}
+		for range 140 {
+			var writers sync.WaitGroup
+			for _, p := range both {
+				writers.Go(p.wantStoring)
+			}
+			writers.Wait()
+		}
+		for _, p := range both {
+			w.must(p.shutdown())
+		}
+		w.wantIntact(pod())
 	})
 }
