@@ -35,12 +35,11 @@ func (t *tail) supersede(recs []*core.Record) {
 	}
 }
 
-// yield removes the records that lose against recs, which another process has stored.
-func (t *tail) yield(recs []*core.Record) {
-	for _, rec := range recs {
-		if mine := t.recs[rec.Key()]; mine != nil && core.Wins(rec, mine) {
-			delete(t.recs, rec.Key())
-		}
+// dropIfShared gives the tail up to the next rewrite if it has a key of recs, which another process has stored. A merge could otherwise
+// override that record. Omitting the key would not do, because the other process may omit it too.
+func (t *tail) dropIfShared(recs []*core.Record) {
+	if slices.ContainsFunc(recs, func(rec *core.Record) bool { return t.recs[rec.Key()] != nil }) {
+		*t = tail{}
 	}
 }
 
