@@ -2,6 +2,7 @@ package overlaptest
 
 import (
 	"errors"
+	"fmt"
 	"sync"
 	"testing"
 	"time"
@@ -248,5 +249,47 @@ func TestStrangerOnEmptiedStore(t *testing.T) {
 			w.t.Errorf("Shutdown = %v, want %v", err, gossip.ErrOtherStore)
 		}
 		w.wantIntact(other)
+	})
+}
+
+// TestStrangerAfterChangeOfIdentity starts another node on a store whose older segments name no ID or no cluster.
+func TestStrangerAfterChangeOfIdentity(t *testing.T) {
+	for name, tt := range map[string]struct{ earlier, stranger settings }{
+		"ID":      {earlier: settings{cluster: "prod", name: "pod", keepsID: true}, stranger: settings{cluster: "prod", name: "other"}},
+		"cluster": {earlier: settings{name: "pod"}, stranger: settings{cluster: "test", name: "pod"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			aimed(t, func(w *world) {
+				for i, s := range []settings{tt.earlier, pod()} {
+					p := w.start(fmt.Sprint("owner", i), s)
+					p.load(p.addr, 30, 2000)
+					w.must(p.shutdown())
+				}
+				stranger, err := w.tryStart("stranger", tt.stranger)
+				if !errors.Is(err, gossip.ErrOtherStore) {
+					w.t.Errorf("the stranger's Start = %v, want %v", err, gossip.ErrOtherStore)
+				}
+				if err == nil {
+					stranger.compact()
+					time.Sleep(5 * time.Minute)
+				}
+				w.wantIntact(pod())
+			})
+		})
+	}
+}
+
+// TestRenameByWayOfKeptID renames a node while it keeps its ID in the store, and then derives the ID from the new name.
+func TestRenameByWayOfKeptID(t *testing.T) {
+	renamed := settings{cluster: "prod", name: "renamed"}
+	aimed(t, func(w *world) {
+		for i, s := range []settings{pod(), {cluster: "prod", name: "renamed", keepsID: true}, renamed} {
+			p := w.start(fmt.Sprint("run", i), s)
+			p.wantShown()
+			p.load(p.addr, 30, 2000)
+			w.must(p.shutdown())
+		}
+		w.wantIntact(renamed)
+		w.wantNoErrorsAtStart(renamed)
 	})
 }
