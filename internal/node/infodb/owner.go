@@ -59,6 +59,8 @@ func (db *DB) ownerIn(cluster string) Owner {
 
 // findForeign returns the runs among segments, which are sorted by oldestFirst, that are another node's, each with the reason.
 //
+// A run belongs to the node of the runs that have continued it, because a node may change its settings between two starts.
+//
 // A node that keeps its ID in the store records none in its segments, and may have another name at each start. Its segments have the
 // same origin instead. Two nodes have different origins only if neither has found anything of the other at its start.
 func (db *DB) findForeign(segments []*segment, owner Owner) map[string]error {
@@ -80,16 +82,27 @@ func (db *DB) findForeign(segments []*segment, owner Owner) map[string]error {
 		}
 	}
 	foreign := make(map[string]error)
+	inherited := make(map[string]error) // the verdicts of the later runs that have seen or replaced each run; nil prevails
 	for _, s := range slices.Backward(segments) {
 		err := s.check(owner)
-		isKin := s.Origin == 0 || own.Origin == 0 || s.Origin == own.Origin || wasHidden[s.Origin] ||
-			own.Seen[s.run] != nil || db.seen[s.run] != nil
+		isKin := s.Origin == 0 || own.Origin == 0 || s.Origin == own.Origin || wasHidden[s.Origin] || db.seen[s.run] != nil
 		if err == nil && !isKin && (s.Node == 0 || s.Node != own.Node) && s.Name != own.Name && s.Name != owner.Name {
 			err = fmt.Errorf("%w: it has entries of the node named %q, but this one is named %q; give each node its own store",
 				ErrOtherStore, s.Name, owner.Name)
 		}
-		if err != nil && foreign[s.run] == nil {
-			foreign[s.run] = readError(s.key(), err)
+		if err != nil {
+			err = readError(s.key(), err)
+		}
+		if verdict, ok := inherited[s.run]; ok {
+			err = verdict
+		}
+		if err = cmp.Or(foreign[s.run], err); err != nil {
+			foreign[s.run] = err
+		}
+		for run := range union(s.Seen, s.Replaced) {
+			if _, ok := inherited[run]; run != s.run && (!ok || err == nil) {
+				inherited[run] = err
+			}
 		}
 	}
 	return foreign
