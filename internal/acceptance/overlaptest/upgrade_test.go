@@ -114,3 +114,45 @@ func TestUpgradeOfNearlyFullStore(t *testing.T) {
 		})
 	}
 }
+
+// TestPredecessorRewritesDuringClosing delays each call of the first start, while the previous release rewrites the store.
+func TestPredecessorRewritesDuringClosing(t *testing.T) {
+	previous.need(t)
+	atEveryCall(t, 32, func(w *world, tg *target) {
+		old := w.start("old", pod().of(previous))
+		old.load("before", 30, 100)
+		next := w.launch("new", pod().with(tg.suffers(fault{stall: 2 * time.Second})))
+		tg.await(time.Second)
+		old.compact()
+		<-next.started
+		w.must(next.startErr)
+		next.inject(nil)
+		old.crash()
+		next.compact()
+		time.Sleep(5 * time.Minute)
+		w.wantIntact(pod())
+	})
+}
+
+// TestFailoverDuringClosing fails over at each call of the first start, to a replica that has missed the last rewrite of the
+// previous release.
+func TestFailoverDuringClosing(t *testing.T) {
+	previous.need(t)
+	atEveryCall(t, 32, func(w *world, tg *target) {
+		old := w.start("old", pod().of(previous))
+		old.load("before", 30, 100)
+		time.Sleep(time.Minute)
+		w.db.addReplica()
+		old.compact()
+		w.must(old.shutdown())
+		next, err := w.tryStart("new", pod().with(tg.triggers(func() fault {
+			w.db.failOver(10 * time.Second)
+			return fault{}
+		})))
+		if next.inject(nil); err != nil { // the store has lost the key with which the start proves that List works
+			w.start("again", pod())
+		}
+		time.Sleep(5 * time.Minute)
+		w.wantIntact(pod())
+	})
+}
