@@ -118,6 +118,21 @@ func (sc *scan) oldRange() span {
 	return r
 }
 
+// isRangeOutdated reports whether the first chunk of the index is missing, and there are chunks outside its range. Those may then hold
+// all entries, because the store can fail over, or an earlier release can rewrite it, between the read of the index and its closing.
+func (sc *scan) isRangeOutdated() bool {
+	i := sc.db.index
+	if first := (id{oldRun, i.First}); i.First == 0 || sc.segments[first] || sc.replaced.has(first) {
+		return false
+	}
+	for x := range sc.segments {
+		if x.run == oldRun && (x.n < i.First || x.n >= i.Next) {
+			return true
+		}
+	}
+	return false
+}
+
 // fetch reads segment x, unless that is unnecessary. It returns an error only if it remains open what the store holds.
 func (sc *scan) fetch(ctx context.Context, x id) error {
 	if sc.found[x] != nil || sc.failures[x] != nil || sc.replaced.has(x) {
