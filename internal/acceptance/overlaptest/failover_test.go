@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -162,4 +164,48 @@ func TestListThatReturnsOnePage(t *testing.T) {
 			w.wantIntact(pod())
 		})
 	})
+}
+
+// TestOutageIsNoFullStore ends an outage after each number of calls. The node must not conclude that its store is full. It would then
+// delete replaced segments immediately when Put fails again, which it does just before a failover.
+func TestOutageIsNoFullStore(t *testing.T) {
+	for failures := range int64(24) {
+		t.Run(fmt.Sprint(failures), func(t *testing.T) {
+			aimed(t, func(w *world) {
+				p := w.start("alone", pod())
+				p.load("before", 30, 100)
+				p.compact()
+				time.Sleep(15 * time.Second)
+				var calls atomic.Int64
+				p.inject(func(call, *rand.Rand) fault {
+					if calls.Add(1) <= failures {
+						return fault{outcome: fails}
+					}
+					return fault{}
+				})
+				w.must(p.storeNew(maxOutage))
+				p.inject(nil)
+				time.Sleep(2 * time.Minute)
+
+				w.db.addReplica()
+				p.compact()
+				var puts atomic.Int64
+				var once sync.Once
+				p.inject(func(c call, _ *rand.Rand) fault {
+					switch {
+					case c.method == "Delete":
+						once.Do(func() { w.db.failOver(10 * time.Second) })
+					case c.method == "Put" && puts.Add(1) <= 3:
+						return fault{outcome: fails}
+					case c.method == "Put":
+						return fault{outcome: crashes}
+					}
+					return fault{}
+				})
+				p.churn(100, true)
+				p.crash()
+				w.wantIntact(pod())
+			})
+		})
+	}
 }
