@@ -78,7 +78,7 @@ func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error
 
 func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, attempt func() error) error {
 	hasAny := len(db.garbage) > 0 || db.hasNewGarbage || mayUseSpare && len(db.spares) > 0
-	if !hasAny || !mayRepeat(ctx, err) {
+	if !hasAny || !mayRepeat(ctx, err) || !db.relist(ctx) { // only a Put that fails after a successful List tells of no outage
 		return err
 	}
 	if err = attempt(); err == nil { // the store is unreliable rather than full
