@@ -54,7 +54,7 @@ func TestBothStore(t *testing.T) {
 		for range 150 {
 			for _, p := range []*process{old, next} {
 				w.must(p.storeNew(time.Second))
-				time.Sleep(time.Second)
+				time.Sleep(1100 * time.Millisecond) // a write within a second of a List makes none
 				p.wantShown()
 			}
 		}
