@@ -1,10 +1,14 @@
 package overlaptest
 
 import (
+	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 // This file has the upgrades of a store that the previous release has written, and the attempts to go back.
@@ -153,6 +157,39 @@ func TestFailoverDuringClosing(t *testing.T) {
 			w.start("again", pod())
 		}
 		time.Sleep(5 * time.Minute)
+		w.wantIntact(pod())
+	})
+}
+
+// TestBackupRestoredOverSegments goes back to the previous release by copying a backup over the upgraded store, and later upgrades again.
+// The segments that are left say that the chunks are replaced, although those now hold other entries.
+func TestBackupRestoredOverSegments(t *testing.T) {
+	previous.need(t)
+	aimed(t, func(w *world) {
+		w.upgradable(30, 100)
+		backup := w.db.snapshot()
+		next := w.start("new", pod())
+		next.compact()
+		time.Sleep(time.Hour)
+		w.must(next.shutdown())
+
+		rows := w.db.snapshot()
+		maps.Copy(rows, backup)
+		w.db.restore(rows)
+		w.ledger = newLedger() // the upgrade is undone
+		again := w.start("rollback", pod().of(previous))
+		again.fill("later", 100, 100)
+		w.must(again.shutdown())
+
+		for range 2 {
+			if _, err := w.tryRead(pod()); !errors.Is(err, gossip.ErrOtherStore) {
+				w.t.Fatalf("Start = %v, want %v", err, gossip.ErrOtherStore)
+			}
+			_, _ = w.tryStart(fmt.Sprint("refused", len(w.processes)), pod()) // must not hide the problem from the next start
+		}
+		rows = w.db.snapshot()
+		maps.DeleteFunc(rows, func(key, _ string) bool { return strings.HasPrefix(key, "gossip.log.") })
+		w.db.restore(rows)
 		w.wantIntact(pod())
 	})
 }
