@@ -3,6 +3,7 @@ package infodb
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -131,6 +132,30 @@ func (sc *scan) isRangeOutdated() bool {
 		}
 	}
 	return false
+}
+
+// checkReplacedChunks returns an error that wraps ErrOtherStore if the last replaced chunk is newer than all segments. An earlier release
+// has then run on a backup that was copied over the store. The segments are out of date, and would have its chunks deleted unread.
+func (sc *scan) checkReplacedChunks(ctx context.Context) error {
+	last, i, current := id{run: oldRun}, sc.db.index, sc.current()
+	for x := range sc.segments {
+		if x.run == oldRun && i.First <= x.n && x.n < i.Next && sc.replaced.has(x) {
+			last.n = max(last.n, x.n)
+		}
+	}
+	if last.n == 0 || len(current) == 0 {
+		return nil
+	}
+	s, err := sc.db.readSegment(ctx, last)
+	if isFailure(err) {
+		return err
+	}
+	frame := newFrame()
+	if err != nil || eachKey(s, &frame, func(string) {}) != nil || s.Seq <= current[len(current)-1].Seq {
+		return nil
+	}
+	return fmt.Errorf("%w: an earlier release has written %q after the upgrade; if it has run on a restored backup, "+
+		"delete the keys that begin with %q", ErrOtherStore, last.key(), segmentPrefix)
 }
 
 // fetch reads segment x, unless that is unnecessary. It returns an error only if it remains open what the store holds.
