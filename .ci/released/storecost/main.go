@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"slices"
 	"syscall"
 	"time"
@@ -31,6 +32,7 @@ func main() {
 		check(work(context.Background(), flag.Arg(0), flag.Arg(1)))
 		return
 	}
+	runtime.LockOSThread() // a worker is killed when the thread that has started it exits
 	fmt.Printf("%-15s %10s %10s %6s %14s %5s   %s\n", "", "released", "current", "ratio", "quartiles", "CPU", "Get/Put/Delete/List, released and current")
 	for _, m := range []struct {
 		name    string

@@ -142,3 +142,19 @@ func TestOldStoreDoesNotReviveCollectedTombstones(t *testing.T) {
 		}
 	})
 }
+
+// TestStaleRangeOfClosedIndex moves the chunks beyond the range of the index, as an old process does if it rewrites them while the new one
+// closes the index.
+func TestStaleRangeOfClosedIndex(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := legacyStore(t)
+		const distance = 100
+		for n := range distance {
+			if value, ok := store.values[fmt.Sprint(chunkPrefix, n)]; ok {
+				delete(store.values, fmt.Sprint(chunkPrefix, n))
+				store.values[fmt.Sprint(chunkPrefix, n+distance)] = value
+			}
+		}
+		wantLegacyEntries(t, net, store)
+	})
+}

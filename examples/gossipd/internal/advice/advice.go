@@ -36,8 +36,6 @@ var phrases = []string{
 	"start with that ID or name, or set KeepNodeID", "start with that --name, or set --keep-id",
 	"start with that ClusterID", "start with that --cluster",
 	"each node its own store", "each node its own --store",
-	"with a store of its own", "with a --store of its own",
-	"; Store.Get must return storage.ErrNotFound only for a missing key", "; check the file system of --store",
 	"Store.Get returns stale values, although it must see every Put that has returned", "its file system returns stale data",
 
 	// Advice about limits that have no flag.
