@@ -162,7 +162,7 @@ type deployPlan struct {
 	fixedSeeds   bool // the seeds are the addresses of the base slots, as opposed to a DNS name for all hubs
 	ordered      bool // the first pods start one at a time
 	reuseAddress bool // a new pod gets the address that was freed last, as opposed to first
-	gateStart    bool // pods set Config.WaitReady, as opposed to calling WaitReady
+	gateStart    bool // pods without disks also set Config.WaitReady, as opposed to calling WaitReady
 	resume       bool // a subscriber resumes from the position of its predecessor, unless the two overlap
 	fewEvents    bool // the topic retains so few events that they are overwritten
 	briefEvents  bool // with fewEvents, they also expire

@@ -184,7 +184,9 @@ func (p *pod) Run(ctx context.Context) error {
 		return nil
 	}
 	var wg sync.WaitGroup
-	cfg.WaitReady, cfg.Setup = f.plan.gateStart, func(node *grapevine.Node) error { return p.setUp(node, &wg) }
+	// The oracle expects a pod to wait for its seeds even if it has restored a ready state, which only Config.WaitReady promises.
+	cfg.WaitReady = f.plan.gateStart || p.spec.disk
+	cfg.Setup = func(node *grapevine.Node) error { return p.setUp(node, &wg) }
 	node, err := grapevine.Start(p.ctx, cfg)
 	if err == nil && !cfg.WaitReady {
 		err = node.WaitReady(p.ctx)

@@ -182,11 +182,7 @@ func TestRarePresencePlans(t *testing.T) {
 		{"a pod misses withdrawals, and another pod then forgets their writer", 179889142201829},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			plan := presencePlanOf(tt.seed)
-			// In these plans, a pod restores a ready state while its seeds are out of reach. The oracle expects it to wait for
-			// them, which only Config.WaitReady promises.
-			plan.gateStart = plan.gateStart || tt.seed == 920085 || tt.seed == 1050449
-			if f := tryDeploys(t, plan); f.err != nil {
+			if f := tryDeploys(t, presencePlanOf(tt.seed)); f.err != nil {
 				t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
 			}
 		})
