@@ -107,6 +107,8 @@ type store struct {
 	listed  int                            // the keys that List has returned
 	starts  uint64
 	stamp   int64
+
+	keepsFailed bool // whether a Put takes effect even if before fails it
 }
 
 func newStore() *store { return &store{rows: rows{}, calls: map[string]int{}} }
@@ -146,6 +148,9 @@ func (s *store) Get(ctx context.Context, key string) ([]byte, error) {
 
 func (s *store) Put(ctx context.Context, key string, value []byte) error {
 	if err := s.call("Put", key); err != nil {
+		if s.keepsFailed {
+			s.rows[key] = value
+		}
 		return err
 	}
 	if s.quota > 0 && s.size()-len(s.rows[key])+len(value) > s.quota {

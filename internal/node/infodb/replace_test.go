@@ -1,0 +1,41 @@
+package infodb_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// A patch omits a record that a failed Put has stored after all. The tail has the previous record of that key.
+func TestMergeAfterPatch(t *testing.T) {
+	for _, value := range []string{"new", ""} {
+		s := newStore()
+		n := s.start(t)
+		n.put(t, "k", "old")
+		var failed string
+		s.before = func(method, key string) error {
+			if method != "Put" {
+				return nil
+			}
+			failed = key
+			return errInjected
+		}
+		s.keepsFailed = true
+		if err := n.tryAppend(t, n.change("k", value)); err == nil || s.rows[failed] == nil {
+			t.Fatalf("the append = %v, want an error and its segment", err)
+		}
+		s.before = nil
+		_, err := n.Refresh(t.Context(), owner.Cluster, true, false)
+		must(t, err)
+		must(t, n.Patch(t.Context(), note, func([]*core.Record) []*core.Record { return nil }))
+		n.check(t)
+
+		for i := range 70 {
+			n.put(t, "other", fmt.Sprint(i))
+		}
+		if got := s.values(t)["k"]; got != value {
+			t.Errorf("after a merge of the tail, k = %q, want %q", got, value)
+		}
+	}
+}
