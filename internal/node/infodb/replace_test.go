@@ -2,7 +2,9 @@ package infodb_test
 
 import (
 	"fmt"
+	"maps"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 )
@@ -37,5 +39,27 @@ func TestMergeAfterPatch(t *testing.T) {
 		if got := s.values(t)["k"]; got != value {
 			t.Errorf("after a merge of the tail, k = %q, want %q", got, value)
 		}
+	}
+}
+
+// The third run has a clock that is ahead. The store fails over just before its first Delete, to a replica that lacks the rewrite.
+func TestWrongClockDeletesNothingEarly(t *testing.T) {
+	s := newStore()
+	n := s.start(t)
+	n.put(t, "k", "v")
+	replica := maps.Clone(s.rows)
+	must(t, n.rewrite(t))
+	s.start(t).put(t, "other", "v")
+
+	s.elapsed += 2 * time.Minute // only the wall clock matters to a new run
+	s.before = func(method, _ string) error {
+		if method == "Delete" {
+			s.rows = replica
+		}
+		return nil
+	}
+	s.start(t).idle(t, 10*time.Second)
+	if got := s.values(t)["k"]; got != "v" {
+		t.Errorf("k = %q, want v", got)
 	}
 }
