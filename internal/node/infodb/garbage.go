@@ -109,9 +109,16 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 	}
 	waited := min(max(now.Wall-earlier.Wall, db.meta.runTime-earlier.RunTime, 0), int64(garbageDelay))
 	runs := make(map[string]bool)
-	var first, second []garbage
 	for _, g := range db.garbage {
 		runs[g.run] = true
+	}
+	// If the garbage of many runs has piled up, they end before they get to it. Otherwise there is no need to rely on the clocks of others.
+	isPiledUp := len(runs) > 2*db.tailRuns
+	if !isPiledUp {
+		waited = min(waited, int64(garbageDelay-earlyDelay))
+	}
+	var first, second []garbage
+	for _, g := range db.garbage {
 		if earlier.Segments.has(g.id) {
 			g.cohort, g.dueAt = earlier, g.dueAt-waited
 			first = append(first, g)
@@ -123,8 +130,7 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 	}
 	db.garbage = append(first, second...)
 
-	// A start normally leaves the garbage to Tidy. If that of many runs has piled up, they end before they get to it.
-	if len(runs) > 2*db.tailRuns {
+	if isPiledUp { // a start normally leaves the garbage to Tidy
 		db.quota = maxStartDeletes
 		_ = db.collect(ctx, func() bool { return false }) // Tidy tries again
 	}
