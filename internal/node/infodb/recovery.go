@@ -64,9 +64,15 @@ func (sc *scan) isSupported(s *segment) bool {
 }
 
 // beginRecovery returns a wary scan of all segments, and makes the DB forget those that it knew. first is the scan that has found a loss.
-// After an error, the DB is unchanged.
+// After an error, the DB still knows the same segments.
 func (db *DB) beginRecovery(ctx context.Context, owner Owner, first *scan) (*scan, error) {
 	clear(first.found) // frees the memory
+
+	if db.index.First > 1 { // the store may have gone back to an earlier range
+		if err := db.readIndex(ctx); err != nil {
+			return nil, err
+		}
+	}
 	sc, err := db.scan(ctx, owner, nil, db.index.obsolete(), first.failures)
 	if err != nil {
 		return nil, err
