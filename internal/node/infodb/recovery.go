@@ -42,11 +42,22 @@ func (sc *scan) losses() map[id]error {
 		losses[x] = sc.failures[x]
 	}
 	for _, s := range sc.frontier() {
-		if s.IsRecovering && sc.lost == nil && len(sc.holes) == 0 {
+		if s.IsRecovering && sc.lost == nil && len(sc.holes) == 0 && sc.sharesLoss() {
 			losses[s.id] = readError(s.key(), errUnrepaired)
 		}
 	}
 	return losses
+}
+
+// sharesLoss reports whether the DB must join the recovery of another run. A running DB need not if even a wary scan would believe each
+// new header. Two processes would otherwise take turns at rewriting the store, each because of the other's rewrite.
+func (sc *scan) sharesLoss() bool {
+	for _, s := range sc.found {
+		if !sc.isSupported(s) {
+			return true
+		}
+	}
+	return sc.db.last.run == ""
 }
 
 // isSupported reports whether each segment that the writer of s had seen exists, or is replaced by s or by a segment that the scan believes.
