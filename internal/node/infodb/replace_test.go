@@ -118,3 +118,23 @@ func TestRepairAfterFailoverIntoOldRewrite(t *testing.T) {
 	}
 	n.check(t)
 }
+
+// The idle process has never seen the lost segment. It must not believe the header which repeats that its own segment is replaced.
+func TestIdleProcessJoinsRecovery(t *testing.T) {
+	s := newStore()
+	n := s.start(t)
+	n.put(t, "k", "v")
+	idle, replica := s.start(t), maps.Clone(s.rows)
+	must(t, n.rewrite(t))
+	s.rows = replica
+	for i := range 70 { // merges the tail
+		must(t, n.Append(t.Context(), note, []*core.Record{n.change("other", fmt.Sprint(i))}))
+	}
+	if _, err := n.Refresh(t.Context(), owner.Cluster, false, true); !errors.Is(err, infodb.ErrLost) {
+		t.Fatalf("Refresh = %v, want ErrLost", err)
+	}
+	must(t, n.Patch(t.Context(), note, func([]*core.Record) []*core.Record { return nil }))
+	if _, err := idle.Refresh(t.Context(), owner.Cluster, false, false); !errors.Is(err, infodb.ErrLost) {
+		t.Errorf("Refresh of the idle process = %v, want ErrLost", err)
+	}
+}
