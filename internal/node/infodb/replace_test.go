@@ -138,3 +138,40 @@ func TestIdleProcessJoinsRecovery(t *testing.T) {
 		t.Errorf("Refresh of the idle process = %v, want ErrLost", err)
 	}
 }
+
+// A failover loses a rewrite, and a failed Put whose header repeats what that has replaced takes effect during the repair. Another process
+// has written meanwhile, and has had no reason to join the recovery. Both crash.
+func TestLatePutDuringRecovery(t *testing.T) {
+	s := newStore()
+	n := s.start(t)
+	n.Shrink()
+	for _, key := range []string{"a", "b", "c"} {
+		n.put(t, key, strings.Repeat("v", 300))
+	}
+	other, replica := s.start(t), maps.Clone(s.rows)
+	failAfter := func(puts int) {
+		s.before = func(method, key string) error {
+			if method != "Put" || !infodb.IsSegment(key) {
+				return nil
+			}
+			if puts--; puts >= 0 {
+				return nil
+			}
+			return errInjected
+		}
+		if err := n.rewrite(t); !errors.Is(err, errInjected) {
+			t.Fatalf("Rewrite = %v, want %v", err, errInjected)
+		}
+		s.before, s.keepsFailed = nil, false
+	}
+	s.keepsFailed = true
+	failAfter(2)
+	late := s.segments()[len(s.segments())-1]
+	value := s.rows[late]
+	s.rows = replica
+
+	failAfter(1)
+	other.put(t, "d", "v")
+	s.rows[late] = value
+	other.check(t)
+}
