@@ -189,15 +189,14 @@ func (sc *scan) current() []*segment {
 	return slices.DeleteFunc(oldestFirst(sc.found), func(s *segment) bool { return sc.replaced.has(s.id) })
 }
 
-// frontier returns the current segments that no later one has seen, newest first. There are several only after an overlap.
+// frontier returns the current segments that no later one has seen, newest first. There are several only after an overlap or a late Put.
 func (sc *scan) frontier() (segments []*segment) {
-	seen, runs := make(set), make(map[string]bool)
+	seen := make(set)
 	for _, s := range slices.Backward(sc.current()) {
-		if s.run != oldRun && !runs[s.run] && !seen.has(s.id) {
+		if s.run != oldRun && !seen.has(s.id) {
 			segments = append(segments, s)
 			seen.addAll(s.Seen)
 		}
-		runs[s.run] = true
 	}
 	return segments
 }
