@@ -136,8 +136,18 @@ func (sc *scan) isRangeOutdated() bool {
 
 // checkReplacedChunks returns an error that wraps ErrOtherStore if the last replaced chunk is newer than all segments. An earlier release
 // has then run on a backup that was copied over the store. The segments are out of date, and would have its chunks deleted unread.
-func (sc *scan) checkReplacedChunks(ctx context.Context) error {
-	last, i, current := id{run: oldRun}, sc.db.index, sc.current()
+//
+// It applies only to an open index, and must precede the closing. A call that an earlier release has under way can overwrite a chunk too.
+func (db *DB) checkReplacedChunks(ctx context.Context) error {
+	l, err := db.list(ctx)
+	if err != nil || !slices.ContainsFunc(sortedIDs(l.segments), func(x id) bool { return x.run != oldRun }) {
+		return err
+	}
+	sc, err := db.scan(ctx, db.owner, nil, db.replaced, nil)
+	if err != nil {
+		return err
+	}
+	last, i, current := id{run: oldRun}, db.index, sc.current()
 	for x := range sc.segments {
 		if x.run == oldRun && i.First <= x.n && x.n < i.Next && sc.replaced.has(x) {
 			last.n = max(last.n, x.n)
@@ -146,7 +156,7 @@ func (sc *scan) checkReplacedChunks(ctx context.Context) error {
 	if last.n == 0 || len(current) == 0 {
 		return nil
 	}
-	s, err := sc.db.readSegment(ctx, last)
+	s, err := db.readSegment(ctx, last)
 	if isFailure(err) {
 		return err
 	}
@@ -155,7 +165,7 @@ func (sc *scan) checkReplacedChunks(ctx context.Context) error {
 		return nil
 	}
 	return fmt.Errorf("%w: an earlier release has written %q after the upgrade; if it has run on a restored backup, "+
-		"delete the keys that begin with %q", ErrOtherStore, last.key(), segmentPrefix)
+		"delete the keys that begin with %q, and otherwise only that key", ErrOtherStore, last.key(), segmentPrefix)
 }
 
 // fetch reads segment x, unless that is unnecessary. It returns an error only if it remains open what the store holds.
