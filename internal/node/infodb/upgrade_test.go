@@ -1,6 +1,7 @@
 package infodb_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 )
@@ -15,4 +16,25 @@ func TestChunkOverwrittenDuringUpgrade(t *testing.T) {
 	n.put(t, "new", "v")
 	must(t, n.rewrite(t))
 	n.check(t)
+}
+
+// An earlier release has just rewritten chunk 1 as the chunks 2, which is empty, and 3. After the start, the store fails over to a replica
+// that has those, but not their index.
+func TestFailoverToOldIndex(t *testing.T) {
+	entry := body("old", "v", 1, 0)
+	chunks := []string{numberedChunk(now.Wall, 1, 0, entry), numberedChunk(now.Wall, 2, 0), numberedChunk(now.Wall, 3, 0, entry)}
+	s := oldStore(t, 2, 12, chunks...)
+	n := s.start(t)
+	s.rows = oldStore(t, 1, 3, chunks...).rows
+	for i := range 70 { // merges the tail
+		n.put(t, "new", fmt.Sprint(i))
+	}
+	n.check(t)
+
+	n = s.start(t)
+	must(t, n.rewrite(t))
+	n.idle(t, 3*time.Minute)
+	if got := s.values(t)["old"]; got != "v" {
+		t.Errorf("in the end, old = %q, want v", got)
+	}
 }
