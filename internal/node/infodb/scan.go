@@ -121,8 +121,17 @@ func (sc *scan) oldRange() span {
 
 // isRangeOutdated reports whether the first chunk of the index is missing, and there are chunks outside its range. Those may then hold
 // all entries, because the store can fail over, or an earlier release can rewrite it, between the read of the index and its closing.
+//
+// The range is also outdated if a segment has seen a chunk above it. A failover has then undone the index, but not the chunks.
 func (sc *scan) isRangeOutdated() bool {
 	i := sc.db.index
+	for _, s := range sc.frontier() {
+		for _, sp := range s.Seen[oldRun] {
+			if i.isOrphan(id{oldRun, sp[1]}) {
+				return true
+			}
+		}
+	}
 	if first := (id{oldRun, i.First}); i.First == 0 || sc.segments[first] || sc.replaced.has(first) {
 		return false
 	}
