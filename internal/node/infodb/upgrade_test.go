@@ -2,6 +2,8 @@ package infodb_test
 
 import (
 	"fmt"
+	"maps"
+	"strings"
 	"testing"
 	"time"
 )
@@ -37,4 +39,26 @@ func TestFailoverToOldIndex(t *testing.T) {
 	if got := s.values(t)["old"]; got != "v" {
 		t.Errorf("in the end, old = %q, want v", got)
 	}
+}
+
+// The closed index has overwritten that of a rewrite by an earlier release. That release deletes its old chunks only once the node has
+// replaced the first of them, and the node then crashes.
+func TestOldRewriteEndsDuringOwnRewrite(t *testing.T) {
+	value := strings.Repeat("v", 300)
+	a, b, c := body("a", value, 1, 0), body("b", value, 1, 0), body("c", value, 1, 0)
+	s := oldStore(t, 1, 5, numberedChunk(now.Wall, 1, 0, a), numberedChunk(now.Wall, 2, 0, b), numberedChunk(now.Wall, 3, 0, c),
+		numberedChunk(now.Wall, 4, 0), numberedChunk(now.Wall, 5, 0, a, b, c))
+	n := s.start(t)
+	n.Shrink()
+	s.before = func(method, _ string) error {
+		if method == "Put" && len(s.segments()) > 0 {
+			return errInjected
+		}
+		return nil
+	}
+	if err := n.rewrite(t); err == nil {
+		t.Fatal("Rewrite = nil, want the error of its second segment")
+	}
+	maps.DeleteFunc(s.rows, func(key string, _ []byte) bool { return "gossip.infos.1" <= key && key <= "gossip.infos.3" })
+	n.check(t)
 }
