@@ -119,7 +119,7 @@ func (sc *scan) oldRange() span {
 	return r
 }
 
-// isRangeOutdated reports whether the first chunk of the index is missing, and there are chunks outside its range. Those may then hold
+// isRangeOutdated reports whether the first live chunk of the index is missing, and there are chunks outside its range. Those may then hold
 // all entries, because the store can fail over, or an earlier release can rewrite it, between the read of the index and its closing.
 //
 // The range is also outdated if a segment has seen a chunk above it. A failover has then undone the index, but not the chunks.
@@ -132,7 +132,13 @@ func (sc *scan) isRangeOutdated() bool {
 			}
 		}
 	}
-	if first := (id{oldRun, i.First}); i.First == 0 || sc.segments[first] || sc.replaced.has(first) {
+	first := id{oldRun, i.First}
+	for _, sp := range sc.replaced[oldRun] {
+		if sc.replaced.has(first) {
+			first.n = max(first.n, sp[1]+1)
+		}
+	}
+	if i.First == 0 || sc.segments[first] || first.n > i.First && !slices.Contains(sc.holes, first) {
 		return false
 	}
 	for x := range sc.segments {
