@@ -21,17 +21,20 @@ func TestChunkOverwrittenDuringUpgrade(t *testing.T) {
 }
 
 // An earlier release has just rewritten chunk 1 as the chunks 2, which is empty, and 3. After the start, the store fails over to a replica
-// that has those, but not their index.
+// that has those, but not their index. A second process starts there, and writes last.
 func TestFailoverToOldIndex(t *testing.T) {
 	entry := body("old", "v", 1, 0)
 	chunks := []string{numberedChunk(now.Wall, 1, 0, entry), numberedChunk(now.Wall, 2, 0), numberedChunk(now.Wall, 3, 0, entry)}
 	s := oldStore(t, 2, 12, chunks...)
 	n := s.start(t)
 	s.rows = oldStore(t, 1, 3, chunks...).rows
+	other := s.start(t)
 	for i := range 70 { // merges the tail
 		n.put(t, "new", fmt.Sprint(i))
 	}
 	n.check(t)
+	other.put(t, "other", "v")
+	other.check(t)
 
 	n = s.start(t)
 	must(t, n.rewrite(t))
