@@ -125,7 +125,7 @@ func (sc *scan) oldRange() span {
 // The range is also outdated if a segment has seen a chunk above it. A failover has then undone the index, but not the chunks.
 func (sc *scan) isRangeOutdated() bool {
 	i := sc.db.index
-	for _, s := range sc.frontier() {
+	for _, s := range sc.current() {
 		for _, sp := range s.Seen[oldRun] {
 			if i.isOrphan(id{oldRun, sp[1]}) {
 				return true
