@@ -65,3 +65,30 @@ func TestOldRewriteEndsDuringOwnRewrite(t *testing.T) {
 	maps.DeleteFunc(s.rows, func(key string, _ []byte) bool { return "gossip.infos.1" <= key && key <= "gossip.infos.3" })
 	n.check(t)
 }
+
+// This is like TestFailoverToOldIndex, but the second process crashes after a step of a rewrite, which replaces the segments of the first.
+func TestRewriteOnOldIndex(t *testing.T) {
+	value := strings.Repeat("v", 300)
+	a, b := body("a", value, 1, 0), body("b", value, 1, 0)
+	chunks := []string{numberedChunk(now.Wall, 1, 0, a, b), numberedChunk(now.Wall, 2, 0), numberedChunk(now.Wall, 3, 0, a, b)}
+	s := oldStore(t, 2, 12, chunks...)
+	n := s.start(t)
+	s.rows = oldStore(t, 1, 3, chunks...).rows
+	other := s.start(t)
+	other.Shrink()
+	for i := range 70 { // merges the tail
+		n.put(t, "new", fmt.Sprint(i))
+	}
+	other.put(t, "other", value+value) // fills a step
+	before := len(s.segments())
+	s.before = func(method, _ string) error {
+		if method == "Put" && len(s.segments()) > before {
+			return errInjected
+		}
+		return nil
+	}
+	if err := other.rewrite(t); err == nil {
+		t.Fatal("Rewrite = nil, want the error of its second segment")
+	}
+	other.check(t)
+}
