@@ -121,17 +121,8 @@ func (sc *scan) oldRange() span {
 
 // isRangeOutdated reports whether the first live chunk of the index is missing, and there are chunks outside its range. Those may then hold
 // all entries, because the store can fail over, or an earlier release can rewrite it, between the read of the index and its closing.
-//
-// The range is also outdated if a segment has seen a chunk above it. A failover has then undone the index, but not the chunks.
 func (sc *scan) isRangeOutdated() bool {
 	i := sc.db.index
-	for _, s := range sc.current() {
-		for _, sp := range s.Seen[oldRun] {
-			if i.isOrphan(id{oldRun, sp[1]}) {
-				return true
-			}
-		}
-	}
 	first := id{oldRun, i.First}
 	for _, sp := range sc.replaced[oldRun] {
 		if sc.replaced.has(first) {
@@ -144,6 +135,18 @@ func (sc *scan) isRangeOutdated() bool {
 	for x := range sc.segments {
 		if x.run == oldRun && (x.n < i.First || x.n >= i.Next) {
 			return true
+		}
+	}
+	return false
+}
+
+// hasSeenOrphan reports whether a segment has seen a chunk above the range. A failover has then undone the index, but not the chunks.
+func (sc *scan) hasSeenOrphan() bool {
+	for _, s := range sc.found {
+		for _, sp := range s.Seen[oldRun] {
+			if sc.db.index.isOrphan(id{oldRun, sp[1]}) {
+				return true
+			}
 		}
 	}
 	return false
@@ -236,8 +239,8 @@ func (sc *scan) hasOwn() bool {
 	return false
 }
 
-// scan runs a scan that skips the segments of other nodes, and adds those that it discovers to db.foreign. live, replaced and lost
-// are as in the type scan.
+// scan runs a scan that skips the segments of other nodes, and adds those that it discovers to db.foreign. It may also mark db.index
+// as outdated. live, replaced and lost are as in the type scan.
 //
 // The error wraps ErrOtherStore if the store has only another node's segments. A node that has segments there too stays, or two
 // nodes that began at the same time would block each other for good.
@@ -253,6 +256,10 @@ func (db *DB) scan(ctx context.Context, owner Owner, live map[id]*liveSegment, r
 			db.intruder = foreign[run]
 		}
 		if len(foreign) > 0 {
+			continue
+		}
+		if sc.hasSeenOrphan() {
+			db.index.isOutdated = true
 			continue
 		}
 		if len(db.foreign) > 0 && !sc.hasOwn() {
