@@ -25,7 +25,6 @@ type collector struct {
 	garbage       []garbage   // the replaced segments that the last List has returned, in the order of their deletion
 	hasNewGarbage bool        // whether segments have been replaced since
 	unverified    map[id]bool // the live segments that this run has stored, and must read back before it deletes any
-	orphans       set         // the old chunks that follow the range of the index
 
 	isIntact bool  // whether the last List has returned every live segment, and no check has failed since
 	listedAt int64 // the monotonic time of that List
@@ -84,15 +83,10 @@ func (db *DB) noteListing(l listing) {
 	}
 	var added []garbage
 	runs := map[string]bool{db.last.run: true, oldRun: true}
-	db.orphans = make(set)
 	for x, isNew := range l.segments {
 		runs[x.run] = true
-		switch {
-		case !isNew:
-		case db.replaced.has(x):
+		if isNew && db.replaced.has(x) {
 			added = append(added, garbage{id: x, replacedAt: l.at, dueAt: l.at + int64(garbageDelay)})
-		case db.index.isOrphan(x):
-			db.orphans.add(x)
 		}
 	}
 	slices.SortFunc(added, func(a, b garbage) int { return a.compare(b.id) })

@@ -79,12 +79,7 @@ func (sc *scan) isSupported(s *segment) bool {
 func (db *DB) beginRecovery(ctx context.Context, owner Owner, first *scan) (*scan, error) {
 	clear(first.found) // frees the memory
 
-	if db.index.First > 1 { // the store may have gone back to an earlier range
-		if err := db.readIndex(ctx); err != nil {
-			return nil, err
-		}
-	}
-	sc, err := db.scan(ctx, owner, nil, db.index.obsolete(), first.failures)
+	sc, err := db.scan(ctx, owner, nil, nil, first.failures)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +91,7 @@ func (db *DB) beginRecovery(ctx context.Context, owner Owner, first *scan) (*sca
 	db.isRecovering, db.former, db.disputed = true, union(db.former, db.seen, db.replaced), union(db.disputed, first.replaced)
 	clear(db.unverified)
 	clear(db.live)
-	db.seen, db.replaced, db.failed = make(set), db.index.obsolete(), make(set)
+	db.seen, db.replaced, db.failed = make(set), make(set), make(set)
 	db.size.Store(0)
 	db.tail, db.garbage, db.isReady = tail{}, nil, false
 	return sc, nil

@@ -64,7 +64,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 
 	// Only now that all records are stored is it safe to replace the segments whose contents the DB has not looked at.
 	w.recs, w.isStep, w.endsRecovery = append(w.recs, rest...), false, true
-	w.replaces = union(w.replaces, db.former, db.orphans)
+	w.replaces = union(w.replaces, db.former)
 	w.replaces.addSpan(db.last.run, span{1, attempted}) // includes the failed calls of Put, which may yet take effect
 	if err := db.write(ctx, w); err != nil {
 		return err

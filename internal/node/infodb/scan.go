@@ -69,7 +69,7 @@ func (sc *scan) readListed(ctx context.Context) error {
 
 // isIgnored reports whether it does not matter if segment x exists.
 func (sc *scan) isIgnored(x id) bool {
-	return sc.replaced.has(x) || sc.db.unreadable[x] || sc.db.foreign[x.run] != nil || sc.db.index.isOrphan(x)
+	return sc.replaced.has(x) || sc.db.unreadable[x] || sc.db.foreign[x.run] != nil
 }
 
 // findHoles sets sc.holes. It asks for each segment that List has omitted, because a faulty List is no loss.
@@ -106,50 +106,21 @@ func (sc *scan) findHoles(ctx context.Context) error {
 
 // oldRange returns the chunks that must exist because the old layout has no gaps, unless a segment has taken over that knowledge.
 func (sc *scan) oldRange() span {
-	r := span{1 << 63, 0}
+	r, first := span{1 << 63, 0}, sc.db.index.First
 	for x := range sc.found {
-		if x.run != oldRun {
+		switch {
+		case x.run != oldRun:
 			return span{1, 0}
+		case sc.db.index.excludes(x):
+			first = 0 // the range may be out of date
+		default:
+			r = span{min(r[0], x.n), max(r[1], x.n)}
 		}
-		r = span{min(r[0], x.n), max(r[1], x.n)}
 	}
-	if first := sc.db.index.First; first > 0 {
+	if first > 0 {
 		r[0] = first
 	}
 	return r
-}
-
-// isRangeOutdated reports whether the first live chunk of the index is missing, and there are chunks outside its range. Those may then hold
-// all entries, because the store can fail over, or an earlier release can rewrite it, between the read of the index and its closing.
-func (sc *scan) isRangeOutdated() bool {
-	i := sc.db.index
-	first := id{oldRun, i.First}
-	for _, sp := range sc.replaced[oldRun] {
-		if sc.replaced.has(first) {
-			first.n = max(first.n, sp[1]+1)
-		}
-	}
-	if i.First == 0 || sc.segments[first] || first.n > i.First && !slices.Contains(sc.holes, first) {
-		return false
-	}
-	for x := range sc.segments {
-		if x.run == oldRun && (x.n < i.First || x.n >= i.Next) {
-			return true
-		}
-	}
-	return false
-}
-
-// hasSeenOrphan reports whether a segment has seen a chunk above the range. A failover has then undone the index, but not the chunks.
-func (sc *scan) hasSeenOrphan() bool {
-	for _, s := range sc.found {
-		for _, sp := range s.Seen[oldRun] {
-			if sc.db.index.isOrphan(id{oldRun, sp[1]}) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // checkReplacedChunks returns an error that wraps ErrOtherStore if the last replaced chunk is newer than all segments. An earlier release
@@ -165,9 +136,9 @@ func (db *DB) checkReplacedChunks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	last, i, current := id{run: oldRun}, db.index, sc.current()
+	last, current := id{run: oldRun}, sc.current()
 	for x := range sc.segments {
-		if x.run == oldRun && i.First <= x.n && x.n < i.Next && sc.replaced.has(x) {
+		if x.run == oldRun && !db.index.excludes(x) && sc.replaced.has(x) {
 			last.n = max(last.n, x.n)
 		}
 	}
@@ -232,15 +203,15 @@ func (sc *scan) frontier() (segments []*segment) {
 // hasOwn reports whether the store has any segment of this node.
 func (sc *scan) hasOwn() bool {
 	for x := range sc.segments {
-		if sc.db.foreign[x.run] == nil && !sc.db.index.isOrphan(x) && !errors.Is(sc.failures[x], storage.ErrNotFound) {
+		if sc.db.foreign[x.run] == nil && !errors.Is(sc.failures[x], storage.ErrNotFound) {
 			return true
 		}
 	}
 	return false
 }
 
-// scan runs a scan that skips the segments of other nodes, and adds those that it discovers to db.foreign. It may also mark db.index
-// as outdated. live, replaced and lost are as in the type scan.
+// scan runs a scan that skips the segments of other nodes, and adds those that it discovers to db.foreign. live,
+// replaced and lost are as in the type scan.
 //
 // The error wraps ErrOtherStore if the store has only another node's segments. A node that has segments there too stays, or two
 // nodes that began at the same time would block each other for good.
@@ -256,10 +227,6 @@ func (db *DB) scan(ctx context.Context, owner Owner, live map[id]*liveSegment, r
 			db.intruder = foreign[run]
 		}
 		if len(foreign) > 0 {
-			continue
-		}
-		if sc.hasSeenOrphan() {
-			db.index.isOutdated = true
 			continue
 		}
 		if len(db.foreign) > 0 && !sc.hasOwn() {
