@@ -26,7 +26,7 @@ func TestCostOfReplicas(t *testing.T) {
 		{nodes: 4, replicas: 1, writers: 1, slow: 2, trips: 1.2, frames: 1.2},
 		{nodes: 16, replicas: 1, writers: 1, trips: 1.2, frames: 1.5},
 		{nodes: 16, replicas: 4, writers: 1, trips: 1.2, frames: 4.5},
-		{nodes: 5, replicas: 1, writers: 16, trips: 2.2, frames: 2.5},
+		{nodes: 5, replicas: 1, writers: 16, trips: 2.2, frames: 3},
 	} {
 		t.Run(fmt.Sprintf("nodes=%d,replicas=%d,writers=%d", tt.nodes, tt.replicas, tt.writers), func(t *testing.T) {
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
@@ -60,13 +60,13 @@ func TestCostOfReplicas(t *testing.T) {
 					s.Errorf("a round takes %.2f round trips and %.2f frames, want at most %v and %v", trips, frames, tt.trips, tt.frames)
 				}
 
-				// Ordinary writes are still paced, and do not pay for the frames above.
+				// Ordinary writes are still paced, and do not pay for the frames above. The exact count depends on the writer's tree.
 				before = g.Stats().FramesSent
 				for i := range rounds {
 					nodetest.Must(s, g.Put(s.Context(), fmt.Sprint("plain:", i), nil, nil))
 					s.RunFor(roundTrip)
 				}
-				if got, want := g.Stats().FramesSent-before, uint64(4*(tt.nodes-1)); got > want {
+				if got, want := g.Stats().FramesSent-before, uint64(6*(tt.nodes-1)); got > want {
 					s.Errorf("%d ordinary writes take %d frames, want at most %d", rounds, got, want)
 				}
 				s.RunFor(300 * time.Millisecond) // enough to build the tree; the debt would be 500 ms

@@ -142,8 +142,8 @@ func TestOneOfFiveNodesWithSameIDStays(t *testing.T) {
 				t.Fatalf("%d of five nodes still run, want 1", len(left))
 			}
 			for _, p := range all {
-				if p != left[0] {
-					p.WantDuplicate(t, "")
+				if p != left[0] && (!errors.Is(p.Err, gossip.ErrDuplicateNodeID) || p.Ran > 10*time.Second) {
+					t.Errorf("the node at %s stopped after %v with %v, want ErrDuplicateNodeID within 10s", p.Addr, p.Ran, p.Err)
 				}
 			}
 		})
