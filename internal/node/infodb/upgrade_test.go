@@ -92,3 +92,39 @@ func TestRewriteOnOldIndex(t *testing.T) {
 	}
 	other.check(t)
 }
+
+// crashInRewrite makes a rewrite that stores only its first segment.
+func (n *node) crashInRewrite(t *testing.T) {
+	t.Helper()
+	n.Shrink()
+	n.s.before = func(method, _ string) error {
+		if method == "Put" && len(n.s.segments()) > 0 {
+			return errInjected
+		}
+		return nil
+	}
+	if err := n.rewrite(t); err == nil {
+		t.Fatal("Rewrite = nil, want the error of its second segment")
+	}
+	n.s.before = nil
+}
+
+// An earlier release has crashed in a rewrite, which has left the chunks 4 to 6. Its next run has crashed in an append to chunk 5, which
+// takes effect before or after the upgrade. Chunk 6 then counts as superseded, so it cannot stand in for chunk 1.
+func TestRewriteReliesOnNoLeftover(t *testing.T) {
+	value := strings.Repeat("v", 300)
+	a, b, c := body("a", value, 1, 0), body("b", value, 1, 0), body("c", value, 1, 0)
+	appended := []byte(numberedChunk(now.Wall, 20, 0, b))
+	for _, isLate := range []bool{false, true} {
+		s := oldStore(t, 1, 5, numberedChunk(now.Wall, 2, 0, c), numberedChunk(now.Wall, 4, 0, a), numberedChunk(now.Wall, 6, 0, b),
+			numberedChunk(now.Wall, 8, 0), numberedChunk(now.Wall, 10, 0, b), numberedChunk(now.Wall, 12, 0, c))
+		if !isLate {
+			s.rows["gossip.infos.5"] = appended
+		}
+		s.start(t).crashInRewrite(t)
+		s.rows["gossip.infos.5"] = appended
+		if got := len(s.values(t)); got != 3 {
+			t.Errorf("late append = %v: the store has %d entries, want 3", isLate, got)
+		}
+	}
+}
