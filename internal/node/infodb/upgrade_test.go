@@ -128,3 +128,16 @@ func TestRewriteReliesOnNoLeftover(t *testing.T) {
 		}
 	}
 }
+
+// Chunk 9 is older than the log, which no longer has the tombstone of its key. It must not outlive the chunks that show its age.
+func TestSupersededChunkStaysSuperseded(t *testing.T) {
+	value := strings.Repeat("v", 300)
+	s := oldStore(t, 1, 3, numberedChunk(now.Wall, 4, 0, body("a", value, 1, 0)), numberedChunk(now.Wall, 6, 0))
+	s.rows["gossip.infos.9"] = []byte(numberedChunk(now.Wall, 2, 0, body("gone", "v", 1, 0), body("b", value, 1, 0)))
+	n := s.start(t)
+	n.change("b", value)
+	n.crashInRewrite(t)
+	if got, ok := s.values(t)["gone"]; ok {
+		t.Errorf("gone = %q, want no such entry", got)
+	}
+}
