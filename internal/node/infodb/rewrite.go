@@ -88,7 +88,8 @@ type part struct {
 // wins may be in an earlier segment, so the key goes with that one. If the node no longer has the key, such concurrent segments form
 // one part, because the first may hold the garbage-collected tombstone of a value in the second.
 //
-// The segments whose keys have all gone with later ones form the first part, which frees room without needing any.
+// The segments whose keys have all gone with later ones form the first part, which frees room without needing any. So do the
+// superseded chunks, which would count again if they outlived the chunks before them.
 func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
 	size := 0
 	for _, rec := range all {
@@ -105,7 +106,7 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 		isConcurrent bool
 	}
 	var (
-		frame    = newFrame()
+		reader   = newKeyReader()
 		segments []*segment
 		kept     = make(map[*core.Record]holder, len(all))
 		dropped  = make(map[string]holder)
@@ -123,7 +124,7 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 			return holder{h.index, true}
 		}
 		if err == nil {
-			err = eachKey(s, &frame, func(key string) {
+			err = reader.eachKey(s, func(key string) {
 				counts[i]++
 				if rec := all[key]; rec != nil {
 					h, isKnown := kept[rec]
