@@ -141,3 +141,16 @@ func TestSupersededChunkStaysSuperseded(t *testing.T) {
 		t.Errorf("gone = %q, want no such entry", got)
 	}
 }
+
+// An earlier release has crashed in a rewrite, which has left the chunks 2 to 5. Its next run, whose clock has been set back, has failed to
+// delete those above the range, and has confirmed a write in chunk 3.
+func TestLeftoverOverridesNoConfirmedWrite(t *testing.T) {
+	old := body("k", "old", 1, 0)
+	for value, want := range map[string]string{"new": "new", "deleted": ""} {
+		s := oldStore(t, 1, 4, numberedChunk(now.Wall, 2, 0, old), numberedChunk(now.Wall, 4, 0),
+			numberedChunk(now.Wall-hour, 6, 0, body("k", value, 2, 0)), numberedChunk(now.Wall, 8, 0), numberedChunk(now.Wall, 10, 0, old))
+		if got := s.values(t)["k"]; got != want {
+			t.Errorf("k = %q, want %q", got, want)
+		}
+	}
+}
