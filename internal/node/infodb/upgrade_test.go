@@ -154,3 +154,20 @@ func TestLeftoverOverridesNoConfirmedWrite(t *testing.T) {
 		}
 	}
 }
+
+// The key "gone" was deleted long ago, and a complete rewrite into the chunks 5 and 6 has dropped its tombstone.
+func TestChunkBelowRangeUndoesNoDeletion(t *testing.T) {
+	gone, kept := body("gone", "v", 1, 0), body("kept", "v", 1, 0)
+	old := numberedChunk(now.Wall-100*hour, 2, 0, gone)
+	blank, copied := numberedChunk(now.Wall, 20, 0), numberedChunk(now.Wall, 22, 0, kept)
+	for name, s := range map[string]*store{
+		// An interrupted merge has moved the tombstone to chunk 2, and left chunk 3. The rewrite has crashed after deleting chunk 2.
+		"interrupted merge": oldStore(t, 5, 15, "", "", old, numberedChunk(now.Wall-99*hour, 8, 0, kept), blank, copied),
+		// An early release has failed to delete chunk 1, and its next rewrite has left a gap above it. No release has found it since.
+		"beyond a gap": oldStore(t, 5, 15, old, "", "", "", blank, copied),
+	} {
+		if got, ok := s.values(t)["gone"]; ok {
+			t.Errorf("%s: gone = %q, want no such entry", name, got)
+		}
+	}
+}
