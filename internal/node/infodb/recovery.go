@@ -79,6 +79,11 @@ func (sc *scan) isSupported(s *segment) bool {
 func (db *DB) beginRecovery(ctx context.Context, owner Owner, first *scan) (*scan, error) {
 	clear(first.found) // frees the memory
 
+	if db.index.First > 1 { // the store may have gone back to an earlier range
+		if err := db.readIndex(ctx); err != nil {
+			return nil, err
+		}
+	}
 	sc, err := db.scan(ctx, owner, nil, nil, first.failures)
 	if err != nil {
 		return nil, err

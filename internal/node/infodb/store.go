@@ -137,6 +137,9 @@ func (db *DB) list(ctx context.Context) (listing, error) {
 			l.others = append(l.others, key)
 		}
 	}
+	if err == nil {
+		db.hasFirst = l.segments[id{oldRun, db.index.First}]
+	}
 	slices.Sort(l.others)
 	l.others = slices.Compact(l.others)
 	return l, err
