@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // An earlier release repeats the Put of its last chunk after the new process has read that. Its clock is an hour ahead.
@@ -168,6 +170,35 @@ func TestChunkBelowRangeUndoesNoDeletion(t *testing.T) {
 	} {
 		if got, ok := s.values(t)["gone"]; ok {
 			t.Errorf("%s: gone = %q, want no such entry", name, got)
+		}
+	}
+}
+
+// An earlier release has crashed with a call under way, which removes the entries that a failed write has left in the range. The call
+// takes effect after the first step of a rewrite.
+func TestRewriteReliesOnNoFailedWrite(t *testing.T) {
+	value := strings.Repeat("v", 300)
+	a, b := body("a", value, 1, 0), body("b", value, 1, 0)
+	chunk := func(seq uint64, bodies ...wire.Body) string { return numberedChunk(now.Wall, seq, 0, bodies...) }
+	for name, tc := range map[string]struct {
+		failed []string // the chunks from number 3 on
+		late   func(rows)
+	}{
+		"deletion of a failed rewrite": {
+			[]string{chunk(12), chunk(8, a), chunk(10, b)},
+			func(r rows) { delete(r, "gossip.infos.5") },
+		},
+		"empty chunk over a failed append": {
+			[]string{chunk(6, body("b", value, 2, 0))},
+			func(r rows) { r["gossip.infos.3"] = []byte(chunk(8)) },
+		},
+	} {
+		s := oldStore(t, 1, 10, append([]string{chunk(2, a), chunk(4, b)}, tc.failed...)...)
+		s.start(t).crashInRewrite(t)
+		s.start(t).idle(t, 2*time.Minute)
+		tc.late(s.rows)
+		if got := len(s.values(t)); got != 2 {
+			t.Errorf("%s: the store has %d entries, want 2", name, got)
 		}
 	}
 }
