@@ -88,6 +88,8 @@ type part struct {
 // wins may be in an earlier segment, so the key goes with that one. If the node no longer has the key, such concurrent segments form
 // one part, because the first may hold the garbage-collected tombstone of a value in the second.
 //
+// No key goes with a later old chunk. That may be a failed write, which a late call of its writer can still delete or overwrite.
+//
 // The segments whose keys have all gone with later ones form the first part, which frees room without needing any. So do the
 // superseded chunks, which would count again if they outlived the chunks before them.
 func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
@@ -129,6 +131,9 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 				if rec := all[key]; rec != nil {
 					h, isKnown := kept[rec]
 					moved := move(h, isKnown)
+					if isKnown && s.run == oldRun && int(h.index) != i {
+						moved = holder{h.index, true}
+					}
 					if kept[rec] = moved; !isKnown || moved.index != h.index {
 						recs[i] = append(recs[i], rec)
 					}
