@@ -1,12 +1,15 @@
 package infodb_test
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -201,4 +204,68 @@ func TestRewriteReliesOnNoFailedWrite(t *testing.T) {
 			t.Errorf("%s: the store has %d entries, want 2", name, got)
 		}
 	}
+}
+
+// An earlier release has just rewritten chunk 1 as the chunks 2, which is empty, and 3. While the index is being closed, the store fails
+// over to a replica that has only the chunks 1 and 2.
+func TestFailoverWhileClosing(t *testing.T) {
+	entry := body("old", "v", 1, 0)
+	log, blank, copied := numberedChunk(now.Wall-hour, 2, 0, entry), numberedChunk(now.Wall, 4, 0), numberedChunk(now.Wall, 6, 0, entry)
+	check := func(t *testing.T, s *store) {
+		s.before = nil
+		if got := s.values(t)["old"]; got != "v" {
+			t.Errorf("old = %q, want v", got)
+		}
+	}
+	t.Run("after a failed Put", func(t *testing.T) {
+		s, puts := oldStore(t, 2, 12, "", blank, copied), 0
+		s.before = func(method, _ string) error {
+			if method != "Put" {
+				return nil
+			}
+			switch puts++; puts {
+			case 1:
+				return errInjected
+			case 2:
+				s.rows = oldStore(t, 1, 3, log, blank).rows
+			}
+			return nil
+		}
+		s.start(t).put(t, "new", "v")
+		check(t, s)
+	})
+	t.Run("two processes", func(t *testing.T) {
+		s := oldStore(t, 2, 12, "", blank, copied)
+		s.before = func(string, string) error {
+			if s.calls["Put"] == 0 {
+				return nil
+			}
+			// The first Put of this process is on its way. A second process starts, and crashes with its Put of the copy under way.
+			var late []byte
+			other := &copyHolder{rows: s.rows, held: &late}
+			_, err := infodb.New(other, owner, core.Timers{}, s.now).Load(t.Context(), 9)
+			must(t, err)
+			s.before, s.rows = nil, oldStore(t, 1, 3, log, blank).rows
+			if late != nil {
+				s.rows["gossip.infos.copy"] = late
+			}
+			return nil
+		}
+		s.start(t)
+		check(t, s)
+	})
+}
+
+// A copyHolder holds back a Put of the copy of the index.
+type copyHolder struct {
+	rows
+	held *[]byte
+}
+
+func (c *copyHolder) Put(ctx context.Context, key string, value []byte) error {
+	if key != "gossip.infos.copy" {
+		return c.rows.Put(ctx, key, value)
+	}
+	*c.held = value
+	return errInjected
 }
