@@ -65,6 +65,7 @@ func (db *DB) noteListing(l listing) {
 	for _, key := range [...]string{indexKey, indexCopy} {
 		if !slices.Contains(l.others, key) && !slices.Contains(db.unclosed, key) {
 			db.unclosed = append(db.unclosed, key)
+			slices.Sort(db.unclosed) // the index must not wait for its copy
 		}
 	}
 	maps.DeleteFunc(db.unreadable, func(x id, _ bool) bool { return !l.segments[x] || db.replaced.has(x) })
