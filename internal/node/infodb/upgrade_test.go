@@ -269,3 +269,43 @@ func (c *copyHolder) Put(ctx context.Context, key string, value []byte) error {
 	*c.held = value
 	return errInjected
 }
+
+// failOverToUnmerged upgrades a store in which an earlier release has just merged the chunks 1 to 6 into chunk 1, and appended chunk 2. If
+// isRewritten is set, it has then rewritten those as the chunks 3 to 6. The replica has missed all that, so it has other contents under the
+// same numbers. The store fails over before each call in turn, and a crash at any later call must lose none of the old entries.
+func failOverToUnmerged(t *testing.T, isRewritten bool) {
+	var old []wire.Body
+	var log []string
+	for i, key := range strings.Split("abcdef", "") {
+		old = append(old, body(key, strings.Repeat("v", 300), 1, 0))
+		log = append(log, numberedChunk(now.Wall-hour, uint64(2*i+2), 0, old[i]))
+	}
+	chunk := func(seq uint64, bodies ...wire.Body) string { return numberedChunk(now.Wall, seq, 0, bodies...) }
+	for at, calls := 1, 1; at <= calls; at++ {
+		s := oldStore(t, 1, 11, chunk(19, old...), chunk(20))
+		if isRewritten {
+			s = oldStore(t, 3, 15, "", "", chunk(22), chunk(24, old[:2]...), chunk(26, old[2:4]...), chunk(28, old[4:]...))
+		}
+		fewest := len(old)
+		calls = 0
+		s.before = func(string, string) error {
+			if calls++; calls == at {
+				s.rows = oldStore(t, 1, 10, log...).rows
+			}
+			fewest = min(fewest, len(s.values(t)))
+			return nil
+		}
+		n := s.start(t)
+		n.Shrink()
+		if n.rewrite(t) != nil { // it may find the loss
+			must(t, n.rewrite(t))
+		}
+		if end := len(s.values(t)); min(fewest, end) < len(old) {
+			t.Errorf("failover before call %d: a crash leaves %d entries and the rewrite %d, want %d", at, fewest, end, len(old))
+		}
+	}
+}
+
+func TestFailoverUndoesOldMerge(t *testing.T) { failOverToUnmerged(t, false) }
+
+func TestFailoverUndoesOldMergeAndRewrite(t *testing.T) { failOverToUnmerged(t, true) }
