@@ -23,12 +23,13 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 			db.keepSpare(ctx) // before appends take its room
 		}
 	}()
-	began, attempted := db.clock().Mono, db.last.n
+	began := db.clock().Mono
 	limit := db.chunkSize
 	if db.MayBeFull(note) {
 		limit = min(limit, db.Size()/(2*spareShare))
 	}
-	parts, rest, err := db.plan(ctx, all, limit)
+	parts, rest, err := db.plan(ctx, note, all, limit)
+	attempted := db.last.n
 	if err != nil {
 		return err
 	}
@@ -74,6 +75,20 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	return nil
 }
 
+// anchorOldChunks stores an empty segment if a failover may yet change the old chunks, and returns its ID, or else the zero ID.
+//
+// An earlier release reuses the numbers of the chunks that it has merged, so a replica may have other contents under them. That replica
+// also lacks this segment. Each step of the rewrite has seen it, so no reader believes what a step replaces there.
+func (db *DB) anchorOldChunks(ctx context.Context, note Note) (id, error) {
+	if db.seen[oldRun] == nil || db.since(db.loadedAt) >= garbageDelay {
+		return id{}, nil
+	}
+	if err := db.write(ctx, &write{Note: note, mayUseSpare: true, isStep: true}); err != nil {
+		return id{}, err
+	}
+	return db.last, db.readIndex(ctx) // the store may have gone back to an earlier range already
+}
+
 // A part is the smallest unit of a rewrite: some segments, and the records that must be stored in order to replace them.
 type part struct {
 	segments set
@@ -92,7 +107,7 @@ type part struct {
 //
 // The segments whose keys have all gone with later ones form the first part, which frees room without needing any. So do the
 // superseded chunks, which would count again if they outlived the chunks before them.
-func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
+func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
 	size := 0
 	for _, rec := range all {
 		if size += rec.Size(); size > limit {
@@ -101,6 +116,10 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 	}
 	if size <= limit {
 		return []part{{segments: union(db.seen), recs: sortedByKey(all), size: size}}, nil, nil
+	}
+	anchor, err := db.anchorOldChunks(ctx, note)
+	if err != nil {
+		return nil, nil, err
 	}
 
 	type holder struct {
@@ -153,6 +172,9 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 	parts = []part{{segments: make(set)}}
 	end := -1 // the last segment of the current part
 	for i, s := range segments {
+		if s.id == anchor { // the last step replaces it
+			continue
+		}
 		held := slices.DeleteFunc(recs[i], func(rec *core.Record) bool { return int(kept[rec].index) != i })
 		if isObsolete := len(recs[i])-len(held) == counts[i]; isObsolete {
 			parts[0].segments.add(s.id)

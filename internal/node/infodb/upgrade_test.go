@@ -58,6 +58,7 @@ func TestOldRewriteEndsDuringOwnRewrite(t *testing.T) {
 		numberedChunk(now.Wall, 4, 0), numberedChunk(now.Wall, 5, 0, a, b, c))
 	n := s.start(t)
 	n.Shrink()
+	s.elapsed += time.Minute // the first segment is then a step
 	s.before = func(method, _ string) error {
 		if method == "Put" && len(s.segments()) > 0 {
 			return errInjected
@@ -85,7 +86,7 @@ func TestRewriteOnOldIndex(t *testing.T) {
 		n.put(t, "new", fmt.Sprint(i))
 	}
 	other.put(t, "other", value+value) // fills a step
-	before := len(s.segments())
+	before := len(s.segments()) + 1    // the rewrite begins with an empty segment
 	s.before = func(method, _ string) error {
 		if method == "Put" && len(s.segments()) > before {
 			return errInjected
@@ -102,6 +103,7 @@ func TestRewriteOnOldIndex(t *testing.T) {
 func (n *node) crashInRewrite(t *testing.T) {
 	t.Helper()
 	n.Shrink()
+	n.s.elapsed += time.Minute // the first segment is then a step
 	n.s.before = func(method, _ string) error {
 		if method == "Put" && len(n.s.segments()) > 0 {
 			return errInjected
