@@ -274,8 +274,9 @@ func (c *copyHolder) Put(ctx context.Context, key string, value []byte) error {
 
 // failOverToUnmerged upgrades a store in which an earlier release has just merged the chunks 1 to 6 into chunk 1, and appended chunk 2. If
 // isRewritten is set, it has then rewritten those as the chunks 3 to 6. The replica has missed all that, so it has other contents under the
-// same numbers. The store fails over before each call in turn, and a crash at any later call must lose none of the old entries.
-func failOverToUnmerged(t *testing.T, isRewritten bool) {
+// same numbers. The store fails over before each call in turn, and a crash at any later call must lose none of the old entries. If
+// hasOther is set, a second process starts right after the failover, and closes the index again.
+func failOverToUnmerged(t *testing.T, isRewritten, hasOther bool) {
 	var old []wire.Body
 	var log []string
 	for i, key := range strings.Split("abcdef", "") {
@@ -293,6 +294,10 @@ func failOverToUnmerged(t *testing.T, isRewritten bool) {
 		s.before = func(string, string) error {
 			if calls++; calls == at {
 				s.rows = oldStore(t, 1, 10, log...).rows
+				if hasOther {
+					_, err := infodb.New(s.rows, owner, core.Timers{}, s.now).Load(t.Context(), 9)
+					must(t, err)
+				}
 			}
 			fewest = min(fewest, len(s.values(t)))
 			return nil
@@ -308,6 +313,11 @@ func failOverToUnmerged(t *testing.T, isRewritten bool) {
 	}
 }
 
-func TestFailoverUndoesOldMerge(t *testing.T) { failOverToUnmerged(t, false) }
+func TestFailoverUndoesOldMerge(t *testing.T) { failOverToUnmerged(t, false, false) }
 
-func TestFailoverUndoesOldMergeAndRewrite(t *testing.T) { failOverToUnmerged(t, true) }
+func TestFailoverUndoesOldMergeAndRewrite(t *testing.T) { failOverToUnmerged(t, true, false) }
+
+func TestFailoverUndoesOldMergeWithSecondProcess(t *testing.T) {
+	failOverToUnmerged(t, false, true)
+	failOverToUnmerged(t, true, true)
+}
