@@ -1,6 +1,7 @@
 package infodb
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -121,6 +122,32 @@ func (sc *scan) oldRange() span {
 		r[0] = first
 	}
 	return r
+}
+
+// hasOutdatedChunks reads the index again, and reports whether the store has failed over to an earlier range, or to other contents of the
+// old chunks that sc has read. A replica that has the last chunk of the range also has the writes before it.
+func (sc *scan) hasOutdatedChunks(ctx context.Context) (bool, error) {
+	db, first := sc.db, sc.db.index.First
+	if !slices.ContainsFunc(sortedIDs(sc.segments), id.isOld) {
+		return false, nil
+	}
+	isSame := true
+	for _, s := range slices.Backward(sc.current()) {
+		if !s.isOld() {
+			continue
+		}
+		value, err := read(ctx, db.store, s.key())
+		if isFailure(err) {
+			return false, err
+		}
+		if isSame = bytes.Equal(value, s.chunk); !isSame || !s.isExcluded {
+			break
+		}
+	}
+	if err := db.readIndex(ctx); err != nil { // comes last, because the next scan needs the range of the replica
+		return false, err
+	}
+	return !isSame || db.index.First < first, nil
 }
 
 // checkReplacedChunks returns an error that wraps ErrOtherStore if the last replaced chunk is newer than all segments. An earlier release
