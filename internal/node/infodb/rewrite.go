@@ -78,7 +78,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 // anchorOldChunks stores an empty segment if a failover may yet change the old chunks, and returns its ID, or else the zero ID.
 //
 // An earlier release reuses the numbers of the chunks that it has merged, so a replica may have other contents under them. That replica
-// also lacks this segment. Each step of the rewrite has seen it, so no reader believes what a step replaces there.
+// does not have this segment. Each step of the rewrite has seen it, so no reader believes what a step replaces there.
 func (db *DB) anchorOldChunks(ctx context.Context, note Note) (id, error) {
 	if db.seen[oldRun] == nil || db.since(db.loadedAt) >= garbageDelay {
 		return id{}, nil
