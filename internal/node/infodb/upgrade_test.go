@@ -321,3 +321,45 @@ func TestFailoverUndoesOldMergeWithSecondProcess(t *testing.T) {
 	failOverToUnmerged(t, false, true)
 	failOverToUnmerged(t, true, true)
 }
+
+// An earlier release has just merged the chunks 1 to 6, and rewritten the result as the chunks 3 to 6, without the old tombstone of "gone".
+// The replica has missed that, so its chunk 1 has the value, and its chunk 3 the tombstone. The store fails over before each call in turn.
+func TestFailoverRevivesNoChunkBelowRange(t *testing.T) {
+	var old []wire.Body
+	var log []string
+	extra := map[int][]wire.Body{0: {body("gone", "v", 1, 0)}, 2: {body("gone", "deleted", 2, 0)}}
+	for i, key := range strings.Split("abcdef", "") {
+		old = append(old, body(key, strings.Repeat("v", 300), 1, 0))
+		log = append(log, numberedChunk(now.Wall-100*hour, uint64(2*i+2), 0, append(extra[i], old[i])...))
+	}
+	chunk := func(seq uint64, bodies ...wire.Body) string { return numberedChunk(now.Wall, seq, 0, bodies...) }
+	for _, hasSteps := range []bool{false, true} {
+		for at, calls := 1, 1; at <= calls; at++ {
+			s := oldStore(t, 3, 15, "", "", chunk(22), chunk(24, old[:2]...), chunk(26, old[2:4]...), chunk(28, old[4:]...))
+			fewest, isBack := len(old), false
+			look := func() {
+				values := s.values(t)
+				fewest, isBack = min(fewest, len(values)), isBack || values["gone"] != ""
+			}
+			calls = 0
+			s.before = func(string, string) error {
+				if calls++; calls == at {
+					s.rows = oldStore(t, 1, 10, log...).rows
+				}
+				look()
+				return nil
+			}
+			n := s.start(t)
+			if hasSteps {
+				n.Shrink()
+			}
+			if n.rewrite(t) != nil { // it may find the loss
+				must(t, n.rewrite(t))
+			}
+			if look(); isBack || fewest < len(old) {
+				t.Errorf("steps = %v, failover before call %d: the deleted key returns = %v, and %d of %d entries remain",
+					hasSteps, at, isBack, fewest, len(old))
+			}
+		}
+	}
+}
