@@ -22,7 +22,7 @@ var errUnrepaired = errors.New("its writer had found that the store had lost ent
 // wary, until a rewrite is complete.
 type recovery struct {
 	isRecovering bool
-	former       set   // the segments that were live or replaced before the loss; the rewrite replaces them all
+	former       set   // the segments that were live or replaced before the loss or the upgrade; the rewrite replaces them all
 	disputed     set   // the segments that the headers have called replaced
 	unrepaired   error // wraps ErrLost while records that the node has are missing from the store
 }

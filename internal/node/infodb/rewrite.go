@@ -2,6 +2,7 @@ package infodb
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -83,10 +84,15 @@ func (db *DB) anchorOldChunks(ctx context.Context, note Note) (id, error) {
 	if db.seen[oldRun] == nil || db.since(db.loadedAt) >= garbageDelay {
 		return id{}, nil
 	}
+	first := db.index.First
 	if err := db.write(ctx, &write{Note: note, mayUseSpare: true, isStep: true}); err != nil {
 		return id{}, err
 	}
-	return db.last, db.readIndex(ctx) // the store may have gone back to an earlier range already
+	if err := db.readIndex(ctx); err != nil || db.index.First >= first {
+		return db.last, err
+	}
+	db.witness = id{} // the next Refresh must list the chunks of that range, because a rewrite has to begin with them
+	return id{}, errors.New("the store has gone back to an earlier index, as in a failover")
 }
 
 // A part is the smallest unit of a rewrite: some segments, and the records that must be stored in order to replace them.
