@@ -363,3 +363,23 @@ func TestFailoverRevivesNoChunkBelowRange(t *testing.T) {
 		}
 	}
 }
+
+// A store is full of obsolete chunks at the upgrade, and has room for little more than one step. Each attempt at a rewrite gets one step
+// further, and must not use that room up for empty segments.
+func TestUpgradeOfFullStore(t *testing.T) {
+	var log []string
+	for i := range 24 {
+		log = append(log, numberedChunk(now.Wall-hour, uint64(2*i+2), 0, body(fmt.Sprint(i%6), strings.Repeat("v", 30000), int64(i+1), 0)))
+	}
+	s := oldStore(t, 1, 30, log...)
+	n := s.start(t)
+	n.Shrink()
+	s.quota = s.size() + 37000
+	rec := n.change("new", strings.Repeat("v", 150000))
+	for n.tryAppend(t, rec) != nil && (!n.MayBeFull(note) || n.rewrite(t) != nil) {
+		if s.elapsed += 10 * time.Second; s.elapsed > 20*time.Minute {
+			t.Fatalf("the write still fails, and %d bytes are free", s.quota-s.size())
+		}
+	}
+	n.check(t)
+}
