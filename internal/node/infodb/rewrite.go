@@ -176,6 +176,7 @@ func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, 
 	}
 
 	parts = []part{{segments: make(set)}}
+	var obsolete []int
 	end := -1 // the last segment of the current part
 	for i, s := range segments {
 		if s.id == anchor { // the last step replaces it
@@ -184,6 +185,7 @@ func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, 
 		held := slices.DeleteFunc(recs[i], func(rec *core.Record) bool { return int(kept[rec].index) != i })
 		if isObsolete := len(recs[i])-len(held) == counts[i]; isObsolete {
 			parts[0].segments.add(s.id)
+			obsolete = append(obsolete, i)
 			continue
 		}
 		if i > end {
@@ -193,6 +195,11 @@ func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, 
 		p := &parts[len(parts)-1]
 		p.segments.add(s.id)
 		p.recs, p.size = append(p.recs, held...), p.size+sizeOf(held)
+	}
+	// A step that replaces one empty segment with another frees nothing, and each failed rewrite would lengthen the headers.
+	if len(obsolete) == 1 && counts[obsolete[0]] == 0 && !segments[obsolete[0]].isOld() && len(parts) > 1 {
+		parts[1].segments.addAll(parts[0].segments)
+		parts = parts[1:]
 	}
 	if len(kept) < len(all) {
 		for _, rec := range all {
