@@ -123,6 +123,9 @@ func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, 
 	if size <= limit {
 		return []part{{segments: union(db.seen), recs: sortedByKey(all), size: size}}, nil, nil
 	}
+	if db.seen[oldRun] != nil && !db.isIntact { // a failover may have brought back earlier chunks, with which the rewrite must begin
+		return nil, nil, errors.New("the chunks of an earlier release cannot be compacted until the store lists its keys")
+	}
 	anchor, err := db.anchorOldChunks(ctx, note)
 	if err != nil {
 		return nil, nil, err
