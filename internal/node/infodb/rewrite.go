@@ -91,7 +91,6 @@ func (db *DB) anchorOldChunks(ctx context.Context, note Note) (id, error) {
 	if err := db.readIndex(ctx); err != nil || db.index.First >= first {
 		return db.last, err
 	}
-	db.witness = id{} // the next Refresh must list the chunks of that range, because a rewrite has to begin with them
 	return id{}, errors.New("the store has gone back to an earlier index, as in a failover")
 }
 
@@ -186,7 +185,8 @@ func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, 
 			continue
 		}
 		held := slices.DeleteFunc(recs[i], func(rec *core.Record) bool { return int(kept[rec].index) != i })
-		if isObsolete := len(recs[i])-len(held) == counts[i]; isObsolete {
+		hidesChunks := i > 0 && s.id == id{oldRun, db.index.First} // the chunks before it would count again if they outlived it
+		if isObsolete := len(recs[i])-len(held) == counts[i]; isObsolete && !hidesChunks {
 			parts[0].segments.add(s.id)
 			obsolete = append(obsolete, i)
 			continue
