@@ -1,6 +1,8 @@
 package core
 
 import (
+	"encoding/binary"
+	"hash/fnv"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
@@ -13,17 +15,34 @@ import (
 // So a node also checks the seeds of its seeds, and theirs in turn (rule U10). For that purpose, a node that has found all of its
 // seeds, but no ready node, names them in its descriptor. A member that names none keeps the others waiting. The evidence is
 // positive: a crash, a cut or a late message can only prolong the wait.
+//
+// If n nodes all have each other as seeds, their lists would take n² IDs, although they are all the same. So a node names only a
+// checksum of its list, which is enough for every node with the same list, until one of its seeds names a different one. That cannot
+// block a new cluster: either some node has the same list as all of its seeds, and needs no other, or all nodes name theirs in full.
 
-const (
-	// maxNamedSeeds is the maximum number of IDs in a descriptor's list of seeds, including the node's own.
-	maxNamedSeeds = 32
+// A seedList is what a descriptor says about the seeds of its node. It has one of three forms:
+//
+//   - It is empty if the node has not found all of its seeds, or is not waiting.
+//   - In full, it has the node's own ID, and then those of its seeds.
+//   - Otherwise, its only element is the checksum of the full list.
+type seedList []uint64
 
-	// allMembers stands for every member in a list of seeds. It replaces a list that is too long.
-	allMembers = 0
+// isFull reports whether s, which is the list of the given node, consists of IDs.
+func (s seedList) isFull(node uint64) bool { return len(s) > 0 && s[0] == node }
 
-	// The maximum sizes of an element of the list, in bytes.
-	namedSeedSize, allMembersSize = 14, 3
-)
+// checksum returns the checksum of s, which is the list of the given node and not empty. It does not depend on the order of the IDs.
+func (s seedList) checksum(node uint64) uint64 {
+	if !s.isFull(node) {
+		return s[0]
+	}
+	var b []byte
+	for _, id := range slices.Sorted(slices.Values(s)) {
+		b = binary.BigEndian.AppendUint64(b, id)
+	}
+	h := fnv.New64a()
+	h.Write(b)
+	return h.Sum64() | 1<<63 // never 0, and never a small ID
+}
 
 // descriptorOfNode returns the descriptor of the node with the given ID, or nil.
 func (e *env) descriptorOfNode(node uint64) *gossippb.NodeDescriptor {
@@ -33,67 +52,75 @@ func (e *env) descriptorOfNode(node uint64) *gossippb.NodeDescriptor {
 	return nil
 }
 
-// followsSeeds reports whether rule U10 applies. A node that cannot name its seeds must not wait, because they may be waiting for it.
-func (u *catchUp) followsSeeds() bool {
-	return u.cfg.NamesSeeds && !u.waivesSeeds() && u.ownInfos.hasRoom(allMembersSize)
+// seedsOf returns the list in the descriptor of the node with the given ID.
+func (u *catchUp) seedsOf(node uint64) (s seedList) {
+	for _, h := range u.descriptorOfNode(node).GetHubs() {
+		s = append(s, h.GetNodeId())
+	}
+	return s
 }
 
-// nameSeeds updates the list of seeds in the node's descriptor. A node that joins a ready cluster never has one.
+// ownSeeds returns this node's list in full.
+func (u *catchUp) ownSeeds() seedList { return append(seedList{u.node}, u.overlay.SeedMembers()...) }
+
+// followsSeeds reports whether rule U10 applies.
+func (u *catchUp) followsSeeds() bool { return u.cfg.NamesSeeds && !u.waivesSeeds() }
+
+// nameSeeds updates the list of seeds in the node's descriptor. It must follow a call of checkSeeds. A node that joins a ready
+// cluster never has a list.
+//
+// A node whose size limits do not allow its list keeps the others waiting, and follows their lists like any other node.
 func (u *catchUp) nameSeeds() {
-	var named []uint64
+	var named seedList
 	// The list of a dial-only node would be taken for its hubs, and such a node is not a seed of any other.
 	if u.seedsFoundAt != 0 && u.followsSeeds() && !u.cfg.DialOnly && u.findsNoneReady() {
-		named = append([]uint64{u.node}, u.overlay.SeedMembers()...) // its own ID keeps the list from being empty
-		if len(named) > maxNamedSeeds || !u.ownInfos.hasRoom(len(named)*namedSeedSize) {
-			named = []uint64{allMembers}
+		own := u.ownSeeds()
+		sum := own.checksum(u.node)
+		differs := func(seed uint64) bool {
+			s := u.seedsOf(seed)
+			return len(s) > 0 && s.checksum(seed) != sum
+		}
+		if u.ownInfos.hasRoom(own) && slices.ContainsFunc(own[1:], differs) {
+			named = own
+		} else if u.ownInfos.hasRoom(seedList{sum}) {
+			named = seedList{sum}
 		}
 	}
 	u.ownInfos.setSeeds(named)
 }
 
-// awaitsOthersSeeds reports whether the node waits under rule U10.
+// awaitsOthersSeeds reports whether the node waits under rule U10. It follows the lists from the node's own seeds, and looks for a
+// node that is not a live member or whose seeds are unknown.
 func (u *catchUp) awaitsOthersSeeds() bool {
 	if !u.followsSeeds() {
 		return false
 	}
-	if id := u.findAwaited(); id != 0 {
-		u.awaited, u.awaitedAt = id, u.now.Mono
-		return true
+	reached := u.ownSeeds()
+	sameAsOwn := seedList{reached.checksum(u.node)}
+	isReached := make(map[uint64]bool, len(reached))
+	for _, id := range reached {
+		isReached[id] = true
 	}
-	// If the awaited node is gone, allMembers no longer leads to it. The nodes whose seed it was need time to withdraw their lists.
-	return u.awaited != 0 && !u.isLive(u.awaited) && u.now.Mono < u.awaitedAt+settlePings*u.cfg.Timers.Ping
-}
-
-// findAwaited follows the lists from the node's own seeds. It returns the ID of a node on the way that is not a live member or
-// has no list, or else 0.
-func (u *catchUp) findAwaited() uint64 {
-	isVisited := map[uint64]bool{}
-	for pending := u.overlay.SeedMembers(); len(pending) > 0; {
-		id := pending[len(pending)-1]
-		pending = pending[:len(pending)-1]
-		if isVisited[id] {
+	for i := 1; i < len(reached); i++ {
+		node := reached[i]
+		if !u.isLive(node) {
+			return true
+		}
+		seeds := u.seedsOf(node)
+		if slices.Equal(seeds, sameAsOwn) {
 			continue
 		}
-		isVisited[id] = true
-		switch id {
-		case allMembers:
-			for m := range u.overlay.MembersAfter(u.node) {
-				if !m.IsLost {
-					pending = append(pending, m.Node)
-				}
-			}
-		case u.node:
-		default:
-			seeds := u.descriptorOfNode(id).GetHubs()
-			if !u.isLive(id) || len(seeds) == 0 {
-				return id
-			}
-			for _, seed := range seeds {
-				pending = append(pending, seed.GetNodeId())
+		if !seeds.isFull(node) {
+			return true
+		}
+		for _, id := range seeds {
+			if !isReached[id] {
+				isReached[id] = true
+				reached = append(reached, id)
 			}
 		}
 	}
-	return 0
+	return false
 }
 
 // isLive reports whether the node with the given ID is a live member.
@@ -112,7 +139,11 @@ func (w *ownInfos) setSeeds(seeds []uint64) {
 	}
 }
 
-// hasRoom reports whether the node's size limits allow it to add the given number of bytes to its descriptor.
-func (w *ownInfos) hasRoom(size int) bool {
-	return w.cfg.Limits.allowSizes(len(w.descriptor.Key), len(w.descriptor.Value)+size)
+// hasRoom reports whether the node's size limits allow it to add the list to its descriptor.
+func (w *ownInfos) hasRoom(seeds seedList) bool {
+	var d gossippb.NodeDescriptor
+	for _, id := range seeds {
+		d.Hubs = append(d.Hubs, &gossippb.Hub{NodeId: id})
+	}
+	return w.cfg.Limits.allowSizes(len(w.descriptor.Key), len(w.descriptor.Value)+d.SizeVT())
 }

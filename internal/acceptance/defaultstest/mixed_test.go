@@ -73,7 +73,7 @@ func TestChainWaitsWithSmallValues(t *testing.T) {
 	}
 }
 
-// The seeds of the hub do not all fit in its descriptor, and the one that is left out waits for the holder.
+// The last of the hub's many seeds waits for the holder.
 func TestChainWaitsBehindManySeeds(t *testing.T) {
 	for _, isAbsent := range []bool{true, false} {
 		const size = 34

@@ -36,11 +36,17 @@ func countReady(t *testing.T, script func(c *newCluster)) (ready int64) {
 	return ready
 }
 
-func (c *newCluster) start(cfg grapevine.Config, seeds ...string) {
+// configure returns cfg for a node on the cluster's network, with the named nodes as seeds.
+func (c *newCluster) configure(cfg grapevine.Config, seeds ...string) grapevine.Config {
 	cfg.Cluster, cfg.Transport, cfg.Logger = "demo", hostTransport{c.net.Listen(cfg.Name)}, slog.New(slog.DiscardHandler)
 	for _, seed := range seeds {
 		cfg.Seeds = append(cfg.Seeds, "lan:"+seed)
 	}
+	return cfg
+}
+
+func (c *newCluster) start(cfg grapevine.Config, seeds ...string) {
+	cfg = c.configure(cfg, seeds...)
 	c.tasks.Go(func() {
 		if node, err := grapevine.Start(c.ctx, cfg); err == nil {
 			c.ready.Add(1)
