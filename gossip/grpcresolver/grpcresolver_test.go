@@ -83,6 +83,13 @@ func (v service) dial(builder resolver.Builder) service {
 	return v
 }
 
+// waitReady waits until all nodes are ready. A node that is cut off before then still counts as joining, so calls wait for it.
+func (v service) waitReady() {
+	for i := range v.Len() {
+		nodetest.Must(v.s, v.App(i).WaitReady(v.s.Context()))
+	}
+}
+
 func (v service) call() (backend string, err error) {
 	var md metadata.MD
 	err = v.conn.Invoke(v.s.Context(), "/test/Who", new(emptypb.Empty), new(emptypb.Empty), grpc.Trailer(&md))
@@ -97,11 +104,15 @@ func (v service) expect(d time.Duration, hosts ...int) {
 	for _, i := range hosts {
 		want = append(want, fmt.Sprintf("%d.%d", i, v.Host(i).Run()))
 	}
-	answered := make(map[string]bool)
+	answered, began := make(map[string]bool), v.s.Now()
 	for range 8 {
 		if backend, err := v.call(); err == nil {
 			answered[backend] = true
 		}
+	}
+	// A call that has waited for the list races with gRPC's connections to the backends, and may have outlasted the fault.
+	if waited := v.s.Now() - began; waited != 0 {
+		v.s.Fatalf("calls waited for %v, want them to return immediately", waited)
 	}
 	if got := slices.Sorted(maps.Keys(answered)); !slices.Equal(got, want) {
 		v.s.Fatalf("calls reached %v, want %v", got, want)
@@ -287,7 +298,7 @@ func TestBackends(t *testing.T) {
 func TestFirstCallWhileCutOff(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		v := newService(s, nil)
-		s.RunFor(3 * time.Second)
+		v.waitReady()
 		v.cutOff(time.Minute, 0)
 		s.RunFor(20 * time.Second)
 		v.conn.Connect()
@@ -300,7 +311,7 @@ func TestFirstCallWhileCutOff(t *testing.T) {
 func TestFirstCallOmitsDeadBackends(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		v := newService(s, nil)
-		s.RunFor(3 * time.Second)
+		v.waitReady()
 		for i := 2; i <= 4; i++ { // a restart does not replace these entries
 			nodetest.Must(s, v.key.For(fmt.Sprint("old-", i)).Put(s.Context(), v.App(i), fmt.Sprint("old.", i), nil))
 		}
@@ -324,7 +335,7 @@ func TestFirstCallOmitsDeadBackends(t *testing.T) {
 func TestLimitOmitsEarlierLosses(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		v := newService(s, nil)
-		s.RunFor(3 * time.Second)
+		v.waitReady()
 		v.crash(1, 2, 3, 4)
 		s.RunFor(time.Minute)
 		v.dial(grpcresolver.NewWithLimit(v.App(0), v.key, identity, 30*time.Second)).wantError("no backend")
@@ -395,7 +406,7 @@ func TestMistakeOfAddr(t *testing.T) {
 						return addr
 					}))
 				}
-				s.RunFor(5 * time.Second)
+				v.waitReady()
 				one := failFor("3.")
 				one.conn.Connect()
 				one.expect(time.Second, 2, 4)
