@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -154,11 +155,11 @@ func TestEqualListsAreNamedByChecksum(t *testing.T) {
 	}
 }
 
-// The node "slow" names its seeds when a peer asks. Its seed b is then replaced, long before its own next check.
+// The node "slow" names its seeds when a peer asks. A node with another ID then replaces its seed b, long before its next check.
 func TestNodeWithLongPingIntervalUpdatesItsList(t *testing.T) {
 	ready := countReady(t, func(c *newCluster) {
 		ctx, stop := context.WithCancel(c.ctx)
-		cfg := c.configure(grapevine.Config{Name: "b"}, "holder")
+		cfg := c.configure(grapevine.Config{Name: "b", Configure: func(c *gossip.Config) { c.NodeID = 7 }}, "holder")
 		c.tasks.Go(func() {
 			if node, err := grapevine.Start(ctx, cfg); err == nil {
 				t.Error("b is ready without the holder")
@@ -174,5 +175,39 @@ func TestNodeWithLongPingIntervalUpdatesItsList(t *testing.T) {
 	})
 	if ready != 3 {
 		t.Errorf("%d of 3 nodes are ready", ready)
+	}
+}
+
+// The node "slow" gains a seed after its last peer has stopped asking it for pings. A distant node could still act on its list.
+func TestNodeWithLongPingIntervalWithdrawsItsList(t *testing.T) {
+	var hasList []bool
+	countReady(t, func(c *newCluster) {
+		watch := func(n *grapevine.Node) error {
+			n.RegisterCallback("^"+gossip.MakeNodeIDKey(7)+"$", func(_ string, value []byte) {
+				var d gossippb.NodeDescriptor
+				if d.UnmarshalVT(value) == nil && c.ctx.Err() == nil {
+					hasList = append(hasList, len(d.GetHubs()) > 0)
+				}
+			})
+			return nil
+		}
+		c.start(grapevine.Config{Name: "b", Setup: watch}, "holder")
+		growsAt := time.Now().Add(time.Minute)
+		growing := resolver.Func(func(context.Context) ([]transport.Addr, error) {
+			if time.Now().Before(growsAt) {
+				return []transport.Addr{transport.MakeAddr("lan", "b")}, nil
+			}
+			return []transport.Addr{transport.MakeAddr("lan", "b"), transport.MakeAddr("lan", "holder")}, nil
+		})
+		c.start(grapevine.Config{Name: "slow", Resolvers: []resolver.Resolver{growing}, Configure: func(c *gossip.Config) {
+			c.NodeID, c.Timers.Ping = 7, 10*time.Minute
+		}})
+		c.start(grapevine.Config{Name: "c"}, "slow")
+		time.Sleep(30 * time.Second)
+		c.net.Crash(addr("c"))
+		time.Sleep(2 * time.Minute)
+	})
+	if got, want := slices.Compact(hasList), []bool{false, true, false}; !slices.Equal(got, want) {
+		t.Errorf("the descriptors have a list: %v, want %v", got, want)
 	}
 }
