@@ -252,8 +252,11 @@ func (n *node) fill(t *testing.T, count, size int) {
 	must(t, n.tryAppend(t, recs...))
 }
 
-// rewrite also repairs a loss.
+// rewrite also repairs a loss. It first waits until the chunks of an earlier release may be replaced.
 func (n *node) rewrite(t *testing.T) error {
+	if !n.CanRewrite() {
+		n.s.elapsed += time.Minute
+	}
 	found, _ := n.Refresh(t.Context(), owner.Cluster, true, true)
 	n.adopt(found)
 	return n.Rewrite(t.Context(), note, n.memory)

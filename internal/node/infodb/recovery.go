@@ -22,7 +22,7 @@ var errUnrepaired = errors.New("its writer had found that the store had lost ent
 // wary, until a rewrite is complete.
 type recovery struct {
 	isRecovering bool
-	former       set   // the segments that were live or replaced before the loss or the upgrade; the rewrite replaces them all
+	former       set   // the segments that were live or replaced before the loss; the rewrite replaces them all
 	disputed     set   // the segments that the headers have called replaced
 	unrepaired   error // wraps ErrLost while records that the node has are missing from the store
 }
@@ -79,20 +79,11 @@ func (sc *scan) isSupported(s *segment) bool {
 func (db *DB) beginRecovery(ctx context.Context, owner Owner, first *scan) (*scan, error) {
 	clear(first.found) // frees the memory
 
-	if db.index.First > 1 { // the store may have gone back to an earlier range
-		if err := db.readIndex(ctx); err != nil {
-			return nil, err
-		}
-	}
-	sc, err := db.scan(ctx, owner, nil, nil, first.failures)
+	sc, err := db.scanAll(ctx, owner, first.failures)
 	if err != nil {
 		return nil, err
 	}
-	for x, err := range first.failures { // a store may move a damaged value aside, and then report it as missing
-		if sc.found[x] == nil && errors.Is(err, storage.ErrDamaged) {
-			sc.failures[x] = err
-		}
-	}
+	sc.keepDamage(first)
 	db.isRecovering, db.former, db.disputed = true, union(db.former, db.seen, db.replaced), union(db.disputed, first.replaced)
 	clear(db.unverified)
 	clear(db.live)

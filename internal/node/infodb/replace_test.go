@@ -67,31 +67,6 @@ func TestWrongClockDeletesNothingEarly(t *testing.T) {
 	}
 }
 
-// An earlier release has just rewritten chunk 1 as the chunks 2, which is empty, and 3. At each call of the upgrade, the store fails over
-// to a replica that has only the first of those.
-func TestFailoverIntoOldRewrite(t *testing.T) {
-	blank, copied := numberedChunk(now.Wall, 2, 0), numberedChunk(now.Wall, 3, 0, body("1", "v", 1, 0))
-	for at := range 20 {
-		s, replica := oldStore(t, 2, 12, "", blank, copied), oldStore(t, 1, 10, oldChunk(1), blank)
-		calls := 0
-		s.before = func(string, string) error {
-			if calls++; calls == at+1 {
-				s.rows = replica.rows
-			}
-			return nil
-		}
-		n := s.start(t)
-		if s.before = nil; len(n.memory) != 1 || len(s.values(t)) != 1 {
-			t.Errorf("failover at call %d: the start finds %d entries, and the next one %d; want 1", at, len(n.memory), len(s.values(t)))
-		}
-		must(t, n.rewrite(t))
-		n.idle(t, 3*time.Minute)
-		if got := len(s.values(t)); got != 1 {
-			t.Errorf("failover at call %d: in the end, the store has %d entries, want 1", at, got)
-		}
-	}
-}
-
 // The store fails over into the rewrite of an earlier release after the start, and the node crashes after the first step of its repair.
 func TestRepairAfterFailoverIntoOldRewrite(t *testing.T) {
 	value := strings.Repeat("v", 300)
@@ -104,6 +79,7 @@ func TestRepairAfterFailoverIntoOldRewrite(t *testing.T) {
 	n := s.start(t)
 	n.Shrink()
 	s.rows = oldStore(t, 1, 10, chunks[:4]...).rows
+	s.elapsed += time.Minute
 	if _, err := n.Refresh(t.Context(), owner.Cluster, false, true); !errors.Is(err, infodb.ErrLost) {
 		t.Fatalf("Refresh = %v, want ErrLost", err)
 	}
@@ -113,8 +89,8 @@ func TestRepairAfterFailoverIntoOldRewrite(t *testing.T) {
 		}
 		return nil
 	}
-	if err := n.Rewrite(t.Context(), note, n.memory); err == nil {
-		t.Fatal("Rewrite = nil, want the error of its second segment")
+	if err := n.Rewrite(t.Context(), note, n.memory); !errors.Is(err, errInjected) {
+		t.Fatalf("Rewrite = %v, want the error of its second segment", err)
 	}
 	n.check(t)
 }

@@ -2,7 +2,6 @@ package infodb
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -10,13 +9,16 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// Rewrite replaces all segments that the DB has seen with the records in all.
+// Rewrite replaces all segments that the DB has seen with the records in all. It fails unless CanRewrite is true.
 //
 // It replaces the segments in steps, oldest first. Each step is complete in itself, and stores about as much as it replaces. So an
 // interrupted rewrite leaves nothing to clean up, and a full store needs room for only one step.
 func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Record) (err error) {
 	if db.problem != nil {
 		return db.problem
+	}
+	if !db.CanRewrite() {
+		return errUnsettled
 	}
 	hadSpare := len(db.spares) > 0
 	defer func() {
@@ -29,7 +31,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	if db.MayBeFull(note) {
 		limit = min(limit, db.Size()/(2*spareShare))
 	}
-	parts, rest, err := db.plan(ctx, note, all, limit)
+	parts, rest, err := db.plan(ctx, all, limit)
 	attempted := db.last.n
 	if err != nil {
 		return err
@@ -76,24 +78,6 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	return nil
 }
 
-// anchorOldChunks stores an empty segment if a failover may yet change the old chunks, and returns its ID, or else the zero ID.
-//
-// An earlier release reuses the numbers of the chunks that it has merged, so a replica may have other contents under them. That replica
-// does not have this segment. Each step of the rewrite has seen it, so no reader believes what a step replaces there.
-func (db *DB) anchorOldChunks(ctx context.Context, note Note) (id, error) {
-	if db.seen[oldRun] == nil || db.since(db.loadedAt) >= garbageDelay {
-		return id{}, nil
-	}
-	first := db.index.First
-	if err := db.write(ctx, &write{Note: note, mayUseSpare: true, isStep: true}); err != nil {
-		return id{}, err
-	}
-	if err := db.readIndex(ctx); err != nil || db.index.First >= first {
-		return db.last, err
-	}
-	return id{}, errors.New("the store has gone back to an earlier index, as in a failover")
-}
-
 // A part is the smallest unit of a rewrite: some segments, and the records that must be stored in order to replace them.
 type part struct {
 	segments set
@@ -112,7 +96,7 @@ type part struct {
 //
 // The segments whose keys have all gone with later ones form the first part, which frees room without needing any. So do the
 // superseded chunks, which would count again if they outlived the chunks before them.
-func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
+func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
 	size := 0
 	for _, rec := range all {
 		if size += rec.Size(); size > limit {
@@ -121,13 +105,6 @@ func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, 
 	}
 	if size <= limit {
 		return []part{{segments: union(db.seen), recs: sortedByKey(all), size: size}}, nil, nil
-	}
-	if db.seen[oldRun] != nil && !db.isIntact { // a failover may have brought back earlier chunks, with which the rewrite must begin
-		return nil, nil, errors.New("the chunks of an earlier release cannot be compacted until the store lists its keys")
-	}
-	anchor, err := db.anchorOldChunks(ctx, note)
-	if err != nil {
-		return nil, nil, err
 	}
 
 	type holder struct {
@@ -181,9 +158,6 @@ func (db *DB) plan(ctx context.Context, note Note, all map[string]*core.Record, 
 	var obsolete []int
 	end := -1 // the last segment of the current part
 	for i, s := range segments {
-		if s.id == anchor { // the last step replaces it
-			continue
-		}
 		held := slices.DeleteFunc(recs[i], func(rec *core.Record) bool { return int(kept[rec].index) != i })
 		hidesChunks := i > 0 && s.id == id{oldRun, db.index.First} // the chunks before it would count again if they outlived it
 		if isObsolete := len(recs[i])-len(held) == counts[i]; isObsolete && !hidesChunks {

@@ -1,10 +1,8 @@
 package infodb
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
@@ -105,84 +103,6 @@ func (sc *scan) findHoles(ctx context.Context) error {
 	return nil
 }
 
-// oldRange returns the chunks that must exist because the old layout has no gaps, unless a segment has taken over that knowledge.
-func (sc *scan) oldRange() span {
-	r, first := span{1 << 63, 0}, sc.db.index.First
-	for x := range sc.found {
-		switch {
-		case x.run != oldRun:
-			return span{1, 0}
-		case sc.db.index.excludes(x):
-			first = 0 // the range may be out of date
-		default:
-			r = span{min(r[0], x.n), max(r[1], x.n)}
-		}
-	}
-	if first > 0 {
-		r[0] = first
-	}
-	return r
-}
-
-// hasOutdatedChunks reads the index again, and reports whether the store has failed over to an earlier range, or to other contents of the
-// old chunks that sc has read. A replica that has the last chunk of the range also has the writes before it.
-func (sc *scan) hasOutdatedChunks(ctx context.Context) (bool, error) {
-	db, first := sc.db, sc.db.index.First
-	if !slices.ContainsFunc(sortedIDs(sc.segments), id.isOld) {
-		return false, nil
-	}
-	isSame := true
-	for _, s := range slices.Backward(sc.current()) {
-		if !s.isOld() {
-			continue
-		}
-		value, err := read(ctx, db.store, s.key())
-		if isFailure(err) {
-			return false, err
-		}
-		if isSame = bytes.Equal(value, s.chunk); !isSame || !s.isExcluded {
-			break
-		}
-	}
-	if err := db.readIndex(ctx); err != nil { // comes last, because the next scan needs the range of the replica
-		return false, err
-	}
-	return !isSame || db.index.First < first, nil
-}
-
-// checkReplacedChunks returns an error that wraps ErrOtherStore if the last replaced chunk is newer than all segments. An earlier release
-// has then run on a backup that was copied over the store. The segments are out of date, and would have its chunks deleted unread.
-//
-// It applies only to an open index, and must precede the closing. A call that an earlier release has under way can overwrite a chunk too.
-func (db *DB) checkReplacedChunks(ctx context.Context) error {
-	l, err := db.list(ctx)
-	if err != nil || !slices.ContainsFunc(sortedIDs(l.segments), func(x id) bool { return x.run != oldRun }) {
-		return err
-	}
-	sc, err := db.scan(ctx, db.owner, nil, db.replaced, nil)
-	if err != nil {
-		return err
-	}
-	last, current := id{run: oldRun}, sc.current()
-	for x := range sc.segments {
-		if x.run == oldRun && !db.index.excludes(x) && sc.replaced.has(x) {
-			last.n = max(last.n, x.n)
-		}
-	}
-	if last.n == 0 || len(current) == 0 {
-		return nil
-	}
-	s, err := db.readSegment(ctx, last)
-	if isFailure(err) {
-		return err
-	}
-	if err != nil || newKeyReader().eachKey(s, func(string) {}) != nil || s.Seq <= current[len(current)-1].Seq {
-		return nil
-	}
-	return fmt.Errorf("%w: an earlier release has written %q after the upgrade; if it has run on a restored backup, "+
-		"delete the keys that begin with %q, and otherwise only that key", ErrOtherStore, last.key(), segmentPrefix)
-}
-
 // fetch reads segment x, unless that is unnecessary. It returns an error only if it remains open what the store holds.
 func (sc *scan) fetch(ctx context.Context, x id) error {
 	if sc.found[x] != nil || sc.failures[x] != nil || sc.replaced.has(x) {
@@ -207,6 +127,15 @@ func (sc *scan) fetch(ctx context.Context, x id) error {
 		}
 	}
 	return nil
+}
+
+// keepDamage adds the damage that an earlier scan has found. A store may move a damaged value aside, and then report it as missing.
+func (sc *scan) keepDamage(earlier *scan) {
+	for x, err := range earlier.failures {
+		if sc.found[x] == nil && errors.Is(err, storage.ErrDamaged) {
+			sc.failures[x] = err
+		}
+	}
 }
 
 // current returns the new segments that are not replaced, oldest first.

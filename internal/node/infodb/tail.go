@@ -76,9 +76,6 @@ func (db *DB) isTailFull(size int) bool {
 // inheritTail makes the small segments of earlier runs the tail, so that many short runs leave few segments without any rewrite.
 // recs are the records that Load has found, and from describes their chunks.
 func (db *DB) inheritTail(recs []*core.Record, from []*chunkTimes) {
-	if db.seen[oldRun] != nil { // a merge could replace the anchor of another process's rewrite; see anchorOldChunks
-		return
-	}
 	isInTail := make(map[id]bool)
 	for _, s := range slices.Backward(oldestFirst(db.live)) {
 		if s.at.run != oldRun && s.size <= db.tailSize/4 && db.tail.size+s.size <= db.tailSize {

@@ -2,6 +2,7 @@ package infodb_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"strings"
@@ -58,15 +59,14 @@ func TestOldRewriteEndsDuringOwnRewrite(t *testing.T) {
 		numberedChunk(now.Wall, 4, 0), numberedChunk(now.Wall, 5, 0, a, b, c))
 	n := s.start(t)
 	n.Shrink()
-	s.elapsed += time.Minute // the first segment is then a step
 	s.before = func(method, _ string) error {
 		if method == "Put" && len(s.segments()) > 0 {
 			return errInjected
 		}
 		return nil
 	}
-	if err := n.rewrite(t); err == nil {
-		t.Fatal("Rewrite = nil, want the error of its second segment")
+	if err := n.rewrite(t); !errors.Is(err, errInjected) {
+		t.Fatalf("Rewrite = %v, want the error of its second segment", err)
 	}
 	maps.DeleteFunc(s.rows, func(key string, _ []byte) bool { return "gossip.infos.1" <= key && key <= "gossip.infos.3" })
 	n.check(t)
@@ -86,15 +86,15 @@ func TestRewriteOnOldIndex(t *testing.T) {
 		n.put(t, "new", fmt.Sprint(i))
 	}
 	other.put(t, "other", value+value) // fills a step
-	before := len(s.segments()) + 1    // the rewrite begins with an empty segment
+	before := len(s.segments())
 	s.before = func(method, _ string) error {
 		if method == "Put" && len(s.segments()) > before {
 			return errInjected
 		}
 		return nil
 	}
-	if err := other.rewrite(t); err == nil {
-		t.Fatal("Rewrite = nil, want the error of its second segment")
+	if err := other.rewrite(t); !errors.Is(err, errInjected) {
+		t.Fatalf("Rewrite = %v, want the error of its second segment", err)
 	}
 	other.check(t)
 }
@@ -103,15 +103,14 @@ func TestRewriteOnOldIndex(t *testing.T) {
 func (n *node) crashInRewrite(t *testing.T) {
 	t.Helper()
 	n.Shrink()
-	n.s.elapsed += time.Minute // the first segment is then a step
 	n.s.before = func(method, _ string) error {
 		if method == "Put" && len(n.s.segments()) > 0 {
 			return errInjected
 		}
 		return nil
 	}
-	if err := n.rewrite(t); err == nil {
-		t.Fatal("Rewrite = nil, want the error of its second segment")
+	if err := n.rewrite(t); !errors.Is(err, errInjected) {
+		t.Fatalf("Rewrite = %v, want the error of its second segment", err)
 	}
 	n.s.before = nil
 }
@@ -272,100 +271,33 @@ func (c *copyHolder) Put(ctx context.Context, key string, value []byte) error {
 	return errInjected
 }
 
-// failOverToUnmerged upgrades a store in which an earlier release has just merged the chunks 1 to 6 into chunk 1, and appended chunk 2. If
-// isRewritten is set, it has then rewritten those as the chunks 3 to 6. The replica has missed all that, so it has other contents under the
-// same numbers. The store fails over before each call in turn, and a crash at any later call must lose none of the old entries. If
-// hasOther is set, a second process starts right after the failover, and closes the index again.
-func failOverToUnmerged(t *testing.T, isRewritten, hasOther bool) {
-	var old []wire.Body
-	var log []string
-	for i, key := range strings.Split("abcdef", "") {
-		old = append(old, body(key, strings.Repeat("v", 300), 1, 0))
-		log = append(log, numberedChunk(now.Wall-hour, uint64(2*i+2), 0, old[i]))
+// An interrupted merge of an earlier release has moved the tombstone of "gone" to chunk 2, and left its value in chunk 3. The other entries
+// of that chunk have grown since. A rewrite into the chunks 6 to 8 has dropped the tombstone, and crashed after deleting chunk 2. The node
+// crashes after the first step of its own rewrite, and its next run is idle.
+func TestChunkBelowRangeDoesNotOutliveFirstChunk(t *testing.T) {
+	small := []wire.Body{body("gone", "v", 1, 0)}
+	var large []wire.Body
+	for i := range 150 {
+		small = append(small, body(fmt.Sprint("k", i), "v", 1, 0))
+		large = append(large, body(fmt.Sprint("k", i), strings.Repeat("v", 10000), 3, 0))
 	}
-	chunk := func(seq uint64, bodies ...wire.Body) string { return numberedChunk(now.Wall, seq, 0, bodies...) }
-	for at, calls := 1, 1; at <= calls; at++ {
-		s := oldStore(t, 1, 11, chunk(19, old...), chunk(20))
-		if isRewritten {
-			s = oldStore(t, 3, 15, "", "", chunk(22), chunk(24, old[:2]...), chunk(26, old[2:4]...), chunk(28, old[4:]...))
-		}
-		fewest := len(old)
-		calls = 0
-		s.before = func(string, string) error {
-			if calls++; calls == at {
-				s.rows = oldStore(t, 1, 10, log...).rows
-				if hasOther {
-					_, err := infodb.New(s.rows, owner, core.Timers{}, s.now).Load(t.Context(), 9)
-					must(t, err)
-				}
-			}
-			fewest = min(fewest, len(s.values(t)))
-			return nil
-		}
-		n := s.start(t)
-		n.Shrink()
-		if n.rewrite(t) != nil { // it may find the loss
-			must(t, n.rewrite(t))
-		}
-		if end := len(s.values(t)); min(fewest, end) < len(old) {
-			t.Errorf("failover before call %d: a crash leaves %d entries and the rewrite %d, want %d", at, fewest, end, len(old))
-		}
+	chunk := func(age int64, seq uint64, bodies ...wire.Body) string {
+		return numberedChunk(now.Wall-age*hour, seq, 0, bodies...)
+	}
+	s := oldStore(t, 6, 17, "", "", chunk(100, 6, small...), chunk(50, 12, large[:100]...), chunk(50, 14, large[100:]...),
+		chunk(1, 20), chunk(1, 22, large[:100]...), chunk(1, 24, large[100:]...))
+	n := s.start(t)
+	if n.memory["gone"] != nil {
+		t.Fatal("the first start finds the deleted key")
+	}
+	n.crashInRewrite(t)
+	s.start(t).idle(t, 2*time.Minute)
+	if got, ok := s.values(t)["gone"]; ok {
+		t.Errorf("gone = %q, want no such entry", got)
 	}
 }
 
-func TestFailoverUndoesOldMerge(t *testing.T) { failOverToUnmerged(t, false, false) }
-
-func TestFailoverUndoesOldMergeAndRewrite(t *testing.T) { failOverToUnmerged(t, true, false) }
-
-func TestFailoverUndoesOldMergeWithSecondProcess(t *testing.T) {
-	failOverToUnmerged(t, false, true)
-	failOverToUnmerged(t, true, true)
-}
-
-// An earlier release has just merged the chunks 1 to 6, and rewritten the result as the chunks 3 to 6, without the old tombstone of "gone".
-// The replica has missed that, so its chunk 1 has the value, and its chunk 3 the tombstone. The store fails over before each call in turn.
-func TestFailoverRevivesNoChunkBelowRange(t *testing.T) {
-	var old []wire.Body
-	var log []string
-	extra := map[int][]wire.Body{0: {body("gone", "v", 1, 0)}, 2: {body("gone", "deleted", 2, 0)}}
-	for i, key := range strings.Split("abcdef", "") {
-		old = append(old, body(key, strings.Repeat("v", 300), 1, 0))
-		log = append(log, numberedChunk(now.Wall-100*hour, uint64(2*i+2), 0, append(extra[i], old[i])...))
-	}
-	chunk := func(seq uint64, bodies ...wire.Body) string { return numberedChunk(now.Wall, seq, 0, bodies...) }
-	for _, hasSteps := range []bool{false, true} {
-		for at, calls := 1, 1; at <= calls; at++ {
-			s := oldStore(t, 3, 15, "", "", chunk(22), chunk(24, old[:2]...), chunk(26, old[2:4]...), chunk(28, old[4:]...))
-			fewest, isBack := len(old), false
-			look := func() {
-				values := s.values(t)
-				fewest, isBack = min(fewest, len(values)), isBack || values["gone"] != ""
-			}
-			calls = 0
-			s.before = func(string, string) error {
-				if calls++; calls == at {
-					s.rows = oldStore(t, 1, 10, log...).rows
-				}
-				look()
-				return nil
-			}
-			n := s.start(t)
-			if hasSteps {
-				n.Shrink()
-			}
-			if n.rewrite(t) != nil { // it may find the loss
-				must(t, n.rewrite(t))
-			}
-			if look(); isBack || fewest < len(old) {
-				t.Errorf("steps = %v, failover before call %d: the deleted key returns = %v, and %d of %d entries remain",
-					hasSteps, at, isBack, fewest, len(old))
-			}
-		}
-	}
-}
-
-// A store is full of obsolete chunks at the upgrade, and has room for little more than one step. Each attempt at a rewrite gets one step
-// further, and must not use that room up for empty segments.
+// A store is full of obsolete chunks at the upgrade, and has room for little more than one step.
 func TestUpgradeOfFullStore(t *testing.T) {
 	var log []string
 	for i := range 24 {
@@ -376,7 +308,7 @@ func TestUpgradeOfFullStore(t *testing.T) {
 	n.Shrink()
 	s.quota = s.size() + 37000
 	rec := n.change("new", strings.Repeat("v", 150000))
-	for n.tryAppend(t, rec) != nil && (!n.MayBeFull(note) || n.rewrite(t) != nil) {
+	for n.tryAppend(t, rec) != nil && (!n.MayBeFull(note) || !n.CanRewrite() || n.rewrite(t) != nil) {
 		if s.elapsed += 10 * time.Second; s.elapsed > 20*time.Minute {
 			t.Fatalf("the write still fails, and %d bytes are free", s.quota-s.size())
 		}

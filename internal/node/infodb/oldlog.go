@@ -1,0 +1,133 @@
+package infodb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+// oldLog is the state of a DB that concerns the chunks of the old layout.
+//
+// Unlike a segment, a chunk can be written twice, because an earlier release reuses the numbers of the chunks that it has merged. A replica
+// that has missed the last writes of that release has other contents under the same keys, and another range. The old log is therefore
+// unsettled until the node has run for so long that every replica has those writes, and has then listed the store. Until then, no segment
+// replaces a chunk, and the copy of the index keeps the range of whichever server holds it. Afterward, a chunk is like any other segment.
+type oldLog struct {
+	isUnsettled atomic.Bool
+	lastOld     chunkMeta // the maximum of each field over the chunks that Load has found
+	isOldWhole  bool      // whether Load has missed none of them
+}
+
+var errUnsettled = errors.New("the entries of an earlier release are compacted only once the node has run for a minute")
+
+// CanRewrite is false while the chunks of an earlier release must stay as they are. Rewrite then fails, but Append and Patch work.
+func (db *DB) CanRewrite() bool { return !db.isUnsettled.Load() }
+
+// isDueToSettle reports whether a thorough Refresh that begins now settles the old log. The run time includes that of earlier runs, so
+// short runs get there too, and no wall clock is trusted.
+func (db *DB) isDueToSettle() bool {
+	delay := garbageDelay
+	if db.MayBeFull(Note{}) {
+		delay = earlyDelay
+	}
+	return db.isUnsettled.Load() && time.Duration(db.meta.runTime-db.lastOld.runTime)+db.since(db.metaAt) >= delay
+}
+
+// scanAll returns a scan of all segments. The arguments are as for the method scan.
+//
+// While the old log is unsettled, a failover in the middle of a scan would mix two logs. The scan is then repeated until two in a row
+// agree, because one of those has read from a single server.
+func (db *DB) scanAll(ctx context.Context, owner Owner, lost map[id]error) (*scan, error) {
+	sc, err := db.scan(ctx, owner, nil, nil, lost)
+	for round := 1; err == nil && db.isUnsettled.Load() && round < maxRounds; round++ {
+		earlier, sum := sc, sc.sumOldLog()
+		clear(earlier.found) // frees the memory
+		if err := db.readIndex(ctx); err != nil {
+			return nil, err
+		}
+		if sc, err = db.scan(ctx, owner, nil, nil, lost); err != nil {
+			return nil, err
+		}
+		if sc.keepDamage(earlier); sc.sumOldLog() == sum {
+			break
+		}
+	}
+	return sc, err
+}
+
+// sumOldLog returns a checksum of the range and the chunks that sc has found.
+func (sc *scan) sumOldLog() uint32 {
+	sum := crc32.NewIEEE()
+	fmt.Fprintln(sum, sc.db.index.First, sc.db.index.Next)
+	for _, x := range sortedIDs(sc.found) {
+		if x.isOld() {
+			fmt.Fprintln(sum, x.n, crc32.ChecksumIEEE(sc.found[x].chunk))
+		}
+	}
+	return sum.Sum32()
+}
+
+// staleBelow returns the seq below which a chunk that appears now is one that a failover has brought back. The node has the later log, and
+// such a chunk may have a value whose tombstone is under a number that the DB already knows.
+func (db *DB) staleBelow() uint64 {
+	if db.isUnsettled.Load() && db.isOldWhole {
+		return db.lastOld.seq
+	}
+	return 0
+}
+
+// oldRange returns the chunks that must exist because the old layout has no gaps, unless a segment has taken over that knowledge.
+func (sc *scan) oldRange() span {
+	r, first := span{1 << 63, 0}, sc.db.index.First
+	for x := range sc.found {
+		switch {
+		case x.run != oldRun:
+			return span{1, 0}
+		case sc.db.index.excludes(x):
+			first = 0 // the range may be out of date
+		default:
+			r = span{min(r[0], x.n), max(r[1], x.n)}
+		}
+	}
+	if first > 0 {
+		r[0] = first
+	}
+	return r
+}
+
+// checkReplacedChunks returns an error that wraps ErrOtherStore if the last replaced chunk is newer than all segments. An earlier release
+// has then run on a backup that was copied over the store. The segments are out of date, and would have its chunks deleted unread.
+//
+// It applies only to an open index, and must precede the closing. A call that an earlier release has under way can overwrite a chunk too.
+func (db *DB) checkReplacedChunks(ctx context.Context) error {
+	l, err := db.list(ctx)
+	if err != nil || !slices.ContainsFunc(sortedIDs(l.segments), func(x id) bool { return x.run != oldRun }) {
+		return err
+	}
+	sc, err := db.scan(ctx, db.owner, nil, nil, nil)
+	if err != nil {
+		return err
+	}
+	last, current := id{run: oldRun}, sc.current()
+	for x := range sc.segments {
+		if x.run == oldRun && !db.index.excludes(x) && sc.replaced.has(x) {
+			last.n = max(last.n, x.n)
+		}
+	}
+	if last.n == 0 || len(current) == 0 {
+		return nil
+	}
+	s, err := db.readSegment(ctx, last)
+	if isFailure(err) {
+		return err
+	}
+	if err != nil || newKeyReader().eachKey(s, func(string) {}) != nil || s.Seq <= current[len(current)-1].Seq {
+		return nil
+	}
+	return fmt.Errorf("%w: an earlier release has written %q after the upgrade; if it has run on a restored backup, "+
+		"delete the keys that begin with %q, and otherwise only that key", ErrOtherStore, last.key(), segmentPrefix)
+}
