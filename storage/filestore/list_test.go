@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -95,6 +96,9 @@ func TestListWithDamagedFiles(t *testing.T) {
 }
 
 func TestListShowsOnlyDurableKeys(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows does not sync directories")
+	}
 	var failure error
 	s := open(t, t.TempDir(), func(f *os.File) error {
 		if info, err := f.Stat(); err != nil || !info.IsDir() {
@@ -103,8 +107,8 @@ func TestListShowsOnlyDurableKeys(t *testing.T) {
 		return failure
 	})
 	failure = errors.New("disk failure")
-	if s.Put(t.Context(), "a", nil) == nil {
-		t.Skip("this system does not sync directories")
+	if err := s.Put(t.Context(), "a", nil); !errors.Is(err, failure) {
+		t.Errorf("Put = %v, want the error of the sync", err)
 	}
 	if keys, err := s.List(t.Context(), ""); !errors.Is(err, failure) {
 		t.Errorf("List = %q, %v, want the error of the sync", keys, err)
