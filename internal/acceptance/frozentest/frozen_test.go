@@ -106,7 +106,10 @@ func testKilledAgain(t *testing.T, m *image) {
 	m.run(t, want.Time.Add(downtime), func(m *image) {
 		m.with(gossip.Config{}, func(ctx context.Context, g *gossip.Gossip) {
 			m.wantAll(ctx, g)
-			for range 8 { // the garbage makes the node rewrite its store
+			for i := range 8 { // the garbage makes the node rewrite its store, but not in its first minute
+				if i == 6 {
+					time.Sleep(time.Minute)
+				}
 				check(m.t, g.Put(ctx, hotKey, make([]byte, 50_000), &gossip.WriteOptions{Stored: true}))
 			}
 			time.Sleep(3 * time.Minute)
