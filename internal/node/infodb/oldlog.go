@@ -18,23 +18,43 @@ import (
 // replaces a chunk, and the copy of the index keeps the range of whichever server holds it. Afterward, a chunk is like any other segment.
 type oldLog struct {
 	isUnsettled atomic.Bool
-	lastOld     chunkMeta // the maximum of each field over the chunks that Load has found
-	isOldWhole  bool      // whether Load has missed none of them
+	lastOld     chunkMark // the newest chunk that Load has found
+	isOldWhole  bool      // whether Load has missed no chunk
+	isAnchored  bool      // whether a read has found lastOld unchanged after this run had stored a segment
+	loadedAt    int64     // the monotonic time at which Load began
 }
+
+// A chunkMark identifies a chunk of the old layout and the time of its writing.
+type chunkMark struct {
+	id
+	seq uint64 // 0 for a legacy chunk
+	at  int64  // the wall time
+}
+
+// settledAfter is the wall time between the upgrade and a start from which on that start need not wait. A node with short runs would
+// otherwise never compact its store. It is long, because the two starts may have different clocks.
+const settledAfter = 10 * time.Minute
 
 var errUnsettled = errors.New("the entries of an earlier release are compacted only once the node has run for a minute")
 
 // CanRewrite is false while the chunks of an earlier release must stay as they are. Rewrite then fails, but Append and Patch work.
 func (db *DB) CanRewrite() bool { return !db.isUnsettled.Load() }
 
-// isDueToSettle reports whether a thorough Refresh that begins now settles the old log. The run time includes that of earlier runs, so
-// short runs get there too, and no wall clock is trusted.
+// isDueToSettle reports whether a thorough Refresh that begins now settles the old log.
 func (db *DB) isDueToSettle() bool {
 	delay := garbageDelay
 	if db.MayBeFull(Note{}) {
 		delay = earlyDelay
 	}
-	return db.isUnsettled.Load() && time.Duration(db.meta.runTime-db.lastOld.runTime)+db.since(db.metaAt) >= delay
+	return db.isUnsettled.Load() && (db.since(db.loadedAt) >= delay || time.Duration(db.startedAt-db.born) >= settledAfter)
+}
+
+// checkLastOld raises a doubt if the store has lost the last write of the earlier release. Once this run has stored a segment on the same
+// server, a failover that loses that write loses the segment too.
+func (db *DB) checkLastOld(ctx context.Context) {
+	if db.isUnsettled.Load() && !db.isAnchored && db.live[db.lastOld.id] != nil {
+		db.isAnchored = db.verify(ctx, db.lastOld.id) == nil && db.seen[db.last.run] != nil
+	}
 }
 
 // scanAll returns a scan of all segments. The arguments are as for the method scan.
@@ -65,19 +85,19 @@ func (sc *scan) sumOldLog() uint32 {
 	fmt.Fprintln(sum, sc.db.index.First, sc.db.index.Next)
 	for _, x := range sortedIDs(sc.found) {
 		if x.isOld() {
-			fmt.Fprintln(sum, x.n, crc32.ChecksumIEEE(sc.found[x].chunk))
+			fmt.Fprintln(sum, x.n, sc.found[x].oldSum)
 		}
 	}
 	return sum.Sum32()
 }
 
-// staleBelow returns the seq below which a chunk that appears now is one that a failover has brought back. The node has the later log, and
-// such a chunk may have a value whose tombstone is under a number that the DB already knows.
-func (db *DB) staleBelow() uint64 {
+// staleBefore returns a mark such that an older chunk that appears now is one that a failover has brought back. The node has the later
+// log, and such a chunk may have a value whose tombstone is under a number that the DB already knows.
+func (db *DB) staleBefore() chunkMark {
 	if db.isUnsettled.Load() && db.isOldWhole {
-		return db.lastOld.seq
+		return db.lastOld
 	}
-	return 0
+	return chunkMark{}
 }
 
 // oldRange returns the chunks that must exist because the old layout has no gaps, unless a segment has taken over that knowledge.

@@ -133,15 +133,15 @@ func TestFailoverDuringUpgrade(t *testing.T) {
 	}
 }
 
-// No run lasts a minute, and the wall clock stands still.
+// A run begins every four minutes, and lasts for a second.
 func TestShortRunsSettleOldLog(t *testing.T) {
-	s := oldStore(t, 1, 10, numberedChunk(now.Wall, 2, 100*hour, body("old", "v", 1, 0)))
-	for run := 1; run <= 4; run++ {
-		s.elapsed = 0
+	s := oldStore(t, 1, 10, numberedChunk(now.Wall-hour, 2, 0, body("old", "v", 1, 0)))
+	for run := range 4 {
+		s.elapsed = time.Duration(run) * 4 * time.Minute
 		n := s.start(t)
-		s.elapsed = 25 * time.Second
+		s.elapsed += time.Second
 		n.put(t, "new", fmt.Sprint(run))
-		if got, want := n.CanRewrite(), run >= 3; got != want {
+		if got, want := n.CanRewrite(), run == 3; got != want {
 			t.Errorf("at the end of run %d, CanRewrite = %v, want %v", run, got, want)
 		}
 	}
@@ -162,5 +162,34 @@ func TestOldChunkThatAppearsLater(t *testing.T) {
 		if got := s.values(t)["a"]; got != "v" {
 			t.Errorf("%s: a = %q, want v", name, got)
 		}
+	}
+}
+
+// The chunks of release 3 have no seq. The replica has the tombstone of "gone" under a number that the start has read.
+func TestFailoverToLegacyChunks(t *testing.T) {
+	a, old := body("a", "v", 1, 0), now.Wall-100*hour
+	s := oldStore(t, 3, 12, "", "", legacyChunk(now.Wall, a))
+	n := s.start(t)
+	s.rows = oldStore(t, 1, 12, legacyChunk(old, body("gone", "v", 1, 0)), legacyChunk(old+1, a),
+		legacyChunk(old+2, body("gone", "deleted", 2, 0))).rows
+	must(t, n.rewrite(t))
+	if got, ok := s.values(t)["gone"]; ok {
+		t.Errorf("gone = %q, want no such entry", got)
+	}
+}
+
+// A patch repairs the damage, but may not replace the chunk. That has the value of a key that is deleted later, and may become readable.
+func TestChunkDamagedInFirstMinuteIsReplacedLater(t *testing.T) {
+	s := oldStore(t, 1, 10, numberedChunk(now.Wall, 2, 0, body("a", "v", 1, 0)))
+	n := s.start(t)
+	s.rows["gossip.infos.1"] = []byte("x")
+	if _, err := n.Refresh(t.Context(), owner.Cluster, true, true); !errors.Is(err, infodb.ErrLost) {
+		t.Fatalf("Refresh = %v, want ErrLost", err)
+	}
+	must(t, n.Patch(t.Context(), note, func([]*core.Record) []*core.Record { return sortedRecords(n.memory) }))
+	must(t, n.rewrite(t))
+	n.idle(t, 3*time.Minute)
+	if n.check(t); s.rows["gossip.infos.1"] != nil {
+		t.Error("the damaged chunk is still there")
 	}
 }

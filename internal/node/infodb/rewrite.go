@@ -73,7 +73,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	if err := db.write(ctx, w); err != nil {
 		return err
 	}
-	db.unrepaired = nil
+	db.unrepaired, db.former = nil, nil
 	clear(db.failed)
 	return nil
 }

@@ -21,7 +21,7 @@ func TestChunkOverwrittenDuringUpgrade(t *testing.T) {
 	s := oldStore(t, 1, 10, chunk(ahead-2), chunk(ahead))
 	n := s.start(t)
 	s.rows["gossip.infos.2"] = []byte(chunk(ahead + int64(time.Second)))
-	n.put(t, "new", "v")
+	n.change("new", "v")
 	must(t, n.rewrite(t))
 	n.check(t)
 }

@@ -51,7 +51,7 @@ func (b *batch) adopt(found infodb.Contents) {
 		s.found.events = append(s.found.events, nodelog.Event{Level: slog.LevelWarn, Args: []any{"name", s.cfg.Name, "other", found.OtherName},
 			Text: "merging the entries of a process with another name; unless it is an old or new process of this node, give each its own store"})
 	}
-	s.found.needsRewrite = s.found.needsRewrite || found.NeedsRewrite
+	s.found.needsRewrite = s.found.needsRewrite || found.NeedsRewrite || found.HasLegacy
 	newer := &unmerged{byKey: make(map[string]*core.Record)}
 	for _, rec := range found.Records {
 		switch key := rec.Key(); {
