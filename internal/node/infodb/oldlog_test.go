@@ -193,3 +193,62 @@ func TestChunkDamagedInFirstMinuteIsReplacedLater(t *testing.T) {
 		t.Error("the damaged chunk is still there")
 	}
 }
+
+// The store fails over to a replica that has only the first chunk of the last rewrite, and gets the closed index of the primary. The copy
+// is damaged at that time, or a day later.
+func TestClosedIndexWithoutCopyHidesNoChunk(t *testing.T) {
+	a := body("a", "v", 1, 0)
+	log, blank := numberedChunk(now.Wall-hour, 2, 0, a), numberedChunk(now.Wall, 4, 0)
+	for _, isLater := range []bool{false, true} {
+		s := oldStore(t, 2, 12, "", blank, numberedChunk(now.Wall, 6, 0, a))
+		s.before = func(method, _ string) error {
+			if method == "Put" {
+				if s.rows, s.before = oldStore(t, 1, 10, log, blank).rows, nil; !isLater {
+					s.rows["gossip.infos.copy"] = []byte("x")
+				}
+			}
+			return nil
+		}
+		n := s.start(t)
+		s.elapsed += 24 * time.Hour
+		if n.put(t, "new", "v"); isLater {
+			s.rows["gossip.infos.copy"] = []byte("x")
+		}
+		if got := s.values(t)["a"]; got != "v" {
+			t.Errorf("damaged later = %v: a = %q, want v", isLater, got)
+		}
+	}
+}
+
+func TestFailoverAfterStartWithDamagedChunk(t *testing.T) {
+	logs, s := oldLogs(t), newStore()
+	s.rows = logs[len(logs)-1]
+	s.rows["gossip.infos.6"] = []byte("x")
+	n := s.start(t)
+	s.rows = logs[0]
+	must(t, n.rewrite(t))
+	if got := strings.Join(slices.Sorted(maps.Keys(s.values(t))), ""); got != oldKeys {
+		t.Errorf("the store has the keys %q, want %q", got, oldKeys)
+	}
+}
+
+// The store fails over just before a merge of the tail, which replaces every segment that the failover has lost.
+func TestFailoverAtMergeIsNoticed(t *testing.T) {
+	logs, s := oldLogs(t), newStore()
+	s.rows = logs[2]
+	n := s.start(t)
+	n.Shrink()
+	for range 3 {
+		n.put(t, "new", "v")
+	}
+	s.before = func(method, _ string) error {
+		if method == "Put" {
+			s.rows, s.before = logs[0], nil
+		}
+		return nil
+	}
+	n.put(t, "new", "w")
+	if _, err := n.Refresh(t.Context(), owner.Cluster, false, false); !errors.Is(err, infodb.ErrLost) {
+		t.Errorf("Refresh = %v, want ErrLost", err)
+	}
+}
