@@ -14,7 +14,7 @@ import (
 //
 // So a node also checks the seeds of its seeds, and theirs in turn (rule U10). For that purpose, a node that has found all of its
 // seeds, but no ready node, names them in its descriptor. A member that names none keeps the others waiting. The evidence is
-// positive: a crash, a cut or a late message can only prolong the wait.
+// positive: unless the seeds change, a crash, a cut or a late message can only prolong the wait.
 //
 // If n nodes all have each other as seeds, their lists would take n² IDs, although they are all the same. So a node names only a
 // checksum of its list, which is enough for every node with the same list, until one of its seeds names a different one. That cannot
@@ -66,15 +66,17 @@ func (u *catchUp) ownSeeds() seedList { return append(seedList{u.node}, u.overla
 // followsSeeds reports whether rule U10 applies.
 func (u *catchUp) followsSeeds() bool { return u.cfg.NamesSeeds && !u.waivesSeeds() }
 
-// nameSeeds updates the list of seeds in the node's descriptor. It must follow a call of checkSeeds. A node that joins a ready
-// cluster never has a list.
+// nameSeeds updates the list of seeds in the node's descriptor. It must follow a call of checkSeeds.
 //
 // A node whose size limits do not allow its list keeps the others waiting, and follows their lists like any other node.
 func (u *catchUp) nameSeeds() {
 	var named seedList
 	// The list of a dial-only node would be taken for its hubs, and such a node is not a seed of any other.
-	if u.seedsFoundAt != 0 && u.followsSeeds() && !u.cfg.DialOnly && u.findsNoneReady() {
-		own := u.ownSeeds()
+	if (u.seedsFoundAt != 0 || u.keepsList()) && u.followsSeeds() && !u.cfg.DialOnly && u.findsNoneReady() {
+		if u.seedsFoundAt != 0 {
+			u.listed = u.ownSeeds()
+		}
+		own := u.listed
 		sum := own.checksum(u.node)
 		differs := func(seed uint64) bool {
 			s := u.seedsOf(seed)
@@ -87,6 +89,13 @@ func (u *catchUp) nameSeeds() {
 		}
 	}
 	u.ownInfos.setSeeds(named)
+}
+
+// keepsList reports whether the node has named a list, and its resolvers have since failed without returning a further seed. If it
+// withdrew the list, a new cluster would have to wait until the latest queries of all nodes had succeeded.
+func (u *catchUp) keepsList() bool {
+	isNew := func(id uint64) bool { return !slices.Contains(u.listed, id) }
+	return len(u.ownInfos.seeds) > 0 && len(u.missingSeeds) == 0 && !slices.ContainsFunc(u.overlay.SeedMembers(), isNew)
 }
 
 // awaitsOthersSeeds reports whether the node waits under rule U10. It follows the lists from the node's own seeds, and looks for a
