@@ -19,7 +19,7 @@ import (
 type oldLog struct {
 	isUnsettled atomic.Bool
 	lastOld     chunkMark // the newest chunk that Load has found
-	isOldWhole  bool      // whether Load has missed no chunk
+	missed      set       // the segments that Load could not read
 	isAnchored  bool      // whether a read has found lastOld unchanged after this run had stored a segment
 	loadedAt    int64     // the monotonic time at which Load began
 }
@@ -91,10 +91,10 @@ func (sc *scan) sumOldLog() uint32 {
 	return sum.Sum32()
 }
 
-// staleBefore returns a mark such that an older chunk that appears now is one that a failover has brought back. The node has the later
-// log, and such a chunk may have a value whose tombstone is under a number that the DB already knows.
-func (db *DB) staleBefore() chunkMark {
-	if db.isUnsettled.Load() && db.isOldWhole {
+// staleBefore returns a mark such that x, which appears now, is a chunk that a failover has brought back if it is older. The node has the
+// later log, and such a chunk may have a value whose tombstone is under a number that the DB already knows.
+func (db *DB) staleBefore(x id) chunkMark {
+	if db.isUnsettled.Load() && !db.missed.has(x) {
 		return db.lastOld
 	}
 	return chunkMark{}

@@ -227,8 +227,8 @@ func TestFailoverAfterStartWithDamagedChunk(t *testing.T) {
 	n := s.start(t)
 	s.rows = logs[0]
 	must(t, n.rewrite(t))
-	if got := strings.Join(slices.Sorted(maps.Keys(s.values(t))), ""); got != oldKeys {
-		t.Errorf("the store has the keys %q, want %q", got, oldKeys)
+	if got := s.values(t); got["gone"] != "" || got["a"] == "" {
+		t.Errorf("the store has the keys %v, want a and not gone", slices.Sorted(maps.Keys(got)))
 	}
 }
 

@@ -128,11 +128,26 @@ func (db *DB) wantsSpare(size int) bool {
 	return (isSmall || have > 4*max(size/spareShare, 1)) && db.clock().Mono >= db.spareAt
 }
 
+// reserve stores a spare if there is none, before a write of the given size can take its room. It fails only if that write is larger
+// than the spare, and so would not fit either.
+func (db *DB) reserve(ctx context.Context, size int) error {
+	if len(db.spares) > 0 {
+		return nil
+	}
+	if err := db.storeSpare(ctx); size >= db.spareSize(db.Size()) {
+		return err
+	}
+	return nil
+}
+
 // keepSpare stores a spare of the right size, if it can, and deletes the others.
-func (db *DB) keepSpare(ctx context.Context) {
+func (db *DB) keepSpare(ctx context.Context) { _ = db.storeSpare(ctx) } // Tidy tries again
+
+// storeSpare is like keepSpare, but returns the error of its Put.
+func (db *DB) storeSpare(ctx context.Context) error {
 	want := db.spareSize(db.Size())
 	if len(db.spares) > 0 && !db.wantsSpare(db.Size()) {
-		return
+		return nil
 	}
 	if want > 0 && !slices.Contains(db.spares, want) {
 		if db.isFull() && len(db.spares) == 0 {
@@ -140,9 +155,9 @@ func (db *DB) keepSpare(ctx context.Context) {
 		}
 		value := make([]byte, want)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it cannot fail, and a store cannot compress the result
-		if db.store.Put(ctx, sparePrefix+strconv.Itoa(want), value) != nil {
+		if err := db.store.Put(ctx, sparePrefix+strconv.Itoa(want), value); err != nil {
 			db.spareAt = db.clock().Mono + int64(garbageDelay)
-			return
+			return err
 		}
 		db.spares = append(db.spares, want)
 	}
@@ -150,6 +165,7 @@ func (db *DB) keepSpare(ctx context.Context) {
 	if len(db.spares) > min(want, 1) {
 		db.spareAt = db.clock().Mono + int64(garbageDelay)
 	}
+	return nil
 }
 
 // deleteSpares deletes the spares other than that of the size keep, and reports whether it has deleted any.

@@ -130,20 +130,6 @@ func TestDeletionIsRepeatedAfterFailoverToOldChunks(t *testing.T) {
 	})
 }
 
-// Each entry gets a new value before the node has had time to store a spare.
-func TestBurstRightAfterUpgrade(t *testing.T) {
-	withHost(t, func(h *host) {
-		h.values = largeOldStore(12, 10_300)
-		h.cfg.Store = &limitedDisk{&h.disk, h.size() * 100 / 90}
-		h.start()
-		for i := range 1200 {
-			h.change(fmt.Sprint("k", i, "=", strings.Repeat("w", 10_300)))
-		}
-		h.confirm(t, "knew=1", 2*time.Minute)
-		h.stop()
-	})
-}
-
 // The repair of a damaged chunk also stores each entry whose TTL the step has changed.
 func TestClockStepAndRepairRightAfterUpgrade(t *testing.T) {
 	withHost(t, func(h *host) {

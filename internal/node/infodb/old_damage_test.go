@@ -1,0 +1,56 @@
+package infodb_test
+
+import (
+	"testing"
+	"time"
+)
+
+// The copy of the index is damaged. Chunk 1 is left over from a failed Delete, and the range begins at 3.
+func TestDamagedCopyRevivesNoLeftover(t *testing.T) {
+	a := body("a", "v", 1, 0)
+	s := oldStore(t, 3, 12, legacyChunk(now.Wall-100*hour, a, body("gone", "v", 1, 0)), "", legacyChunk(now.Wall, a))
+	s.rows["gossip.infos.copy"] = []byte("x")
+	n := s.start(t)
+	if got := valuesOf(n.found.Records); got["gone"] != "" || len(n.found.Damaged) > 0 || !n.found.IsReady {
+		t.Errorf("values = %v, Damaged = %v, IsReady = %v; want only a, no damage and true", got, n.found.Damaged, n.found.IsReady)
+	}
+}
+
+// The copy of the index is damaged, and the store has lost its first chunk.
+func TestDamagedCopyHidesNoLoss(t *testing.T) {
+	s := oldStore(t, 1, 12, "", numberedChunk(now.Wall, 4, 0, body("b", "v", 1, 0)))
+	s.rows["gossip.infos.copy"] = []byte("x")
+	if n := s.start(t); len(n.found.Damaged) == 0 || n.found.IsReady {
+		t.Errorf("Damaged = %v, IsReady = %v; want damage and false", n.found.Damaged, n.found.IsReady)
+	}
+}
+
+// Chunk 3 is damaged at the start, and chunk 2, whose tombstone the node has collected, a moment later.
+func TestSecondDamageUndoesNoDeletion(t *testing.T) {
+	s := oldStore(t, 1, 12, numberedChunk(now.Wall, 2, 0, body("gone", "v", 1, 0)), numberedChunk(now.Wall, 4, 0, body("gone", "deleted", 2, 0)), "x")
+	n := s.start(t)
+	delete(n.memory, "gone")
+	s.rows["gossip.infos.2"] = []byte("x")
+	must(t, n.rewrite(t))
+	if got, ok := s.values(t)["gone"]; ok {
+		t.Errorf("gone = %q, want no such entry", got)
+	}
+}
+
+// Chunk 2 is damaged at the start. A backup restores a key whose tombstone is collected. A failover then loses only a later segment.
+func TestFailoverAfterDamageKeepsRestoredValue(t *testing.T) {
+	s := oldStore(t, 1, 12, numberedChunk(now.Wall, 2, 0, record("k", "", 0).Body()), "x")
+	n := s.start(t)
+	n.memory["k"] = record("k", "restored", -1000*hour)
+	must(t, n.tryAppend(t, n.memory["k"]))
+	s.elapsed += 20 * time.Second
+	n.put(t, "new", "v")
+	if s.values(t)["k"] != "restored" {
+		t.Fatal("the restored value is not stored")
+	}
+	delete(s.rows, s.segments()[1])
+	must(t, n.rewrite(t))
+	if got := s.values(t)["k"]; got != "restored" {
+		t.Errorf("k = %q, want restored", got)
+	}
+}

@@ -1,0 +1,142 @@
+package persist_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// In these tests, a store is 90% full, and all of its entries change at once. Whatever else happens, it must keep the room for a compaction.
+
+// A faultyDisk is 90% full, and fails a call if isFailing returns true.
+type faultyDisk struct {
+	limitedDisk
+	isFailing func(method, key string) bool
+}
+
+// fillNearly gives h a store of the first format with the given number of megabytes, and returns its quota.
+func (h *host) fillNearly(megabytes int, isFailing func(method, key string) bool) (quota int) {
+	h.values = largeOldStore(megabytes, 10_300)
+	quota = h.size() * 100 / 90
+	h.cfg.Store = &faultyDisk{limitedDisk{&h.disk, quota}, isFailing}
+	return quota
+}
+
+func (d *faultyDisk) Put(ctx context.Context, key string, value []byte) error {
+	if d.isFailing("Put", key) {
+		return errBroken
+	}
+	return d.limitedDisk.Put(ctx, key, value)
+}
+
+func (d *faultyDisk) Delete(ctx context.Context, key string) error {
+	if d.isFailing("Delete", key) {
+		return errBroken
+	}
+	return d.limitedDisk.Delete(ctx, key)
+}
+
+// failing returns a function that fails the first count calls of a method whose keys have the prefix.
+func failing(count int, method, prefix string) func(method, key string) bool {
+	return func(m, key string) bool {
+		if m != method || !strings.HasPrefix(key, prefix) {
+			return false
+		}
+		count--
+		return count >= 0
+	}
+}
+
+// burst overwrites count entries of a largeOldStore.
+func (h *host) burst(count int, letter string) {
+	for i := range count {
+		h.change(fmt.Sprint("k", i, "=", strings.Repeat(letter, 10_300)))
+	}
+}
+
+// wantBurstStored starts a node on the given values, and overwrites count entries.
+func wantBurstStored(t *testing.T, values map[string][]byte, quota, count int) {
+	withHost(t, func(h *host) {
+		h.values, h.cfg.Store = values, &limitedDisk{&h.disk, quota}
+		h.start()
+		defer h.stop()
+		h.burst(count, "x")
+		h.confirm(t, "knew=1", 2*time.Minute)
+	})
+}
+
+func TestBurstRightAfterUpgrade(t *testing.T) {
+	for _, prefix := range []string{"none", "gossip.spare.", "gossip.log."} {
+		t.Run("failed Put: "+prefix, func(t *testing.T) {
+			withHost(t, func(h *host) {
+				h.fillNearly(20, failing(1, "Put", prefix))
+				h.start()
+				defer h.stop()
+				if prefix == "gossip.log." {
+					h.change("kfirst=1")
+					h.Entries.Await(2)
+					h.pass(0)
+				}
+				h.burst(2000, "w")
+				h.confirm(t, "knew=1", 2*time.Minute)
+			})
+		})
+	}
+}
+
+func TestBurstAtStopLeavesRoom(t *testing.T) {
+	for _, wait := range []time.Duration{0, 3 * time.Minute} {
+		var values map[string][]byte
+		var quota int
+		withHost(t, func(h *host) {
+			quota = h.fillNearly(20, failing(0, "", ""))
+			h.start()
+			h.pass(wait)
+			h.burst(2000, "w")
+			h.stop()
+			values = h.clone().values
+		})
+		wantBurstStored(t, values, quota, 40)
+	}
+}
+
+// The node crashes in a compaction that has used the spare. The next run begins with a burst.
+func TestBurstAfterCrashInCompaction(t *testing.T) {
+	var crashes []map[string][]byte
+	var quota int
+	withHost(t, func(h *host) {
+		isSpare := func(key string) bool { return strings.HasPrefix(key, "gossip.spare.") }
+		quota = h.fillNearly(15, func(string, string) bool {
+			if values := h.clone().values; !slices.ContainsFunc(slices.Collect(maps.Keys(values)), isSpare) {
+				crashes = append(crashes, values)
+			}
+			return false
+		})
+		h.start()
+		defer h.stop()
+		h.pass(3 * time.Minute)
+		crashes = nil
+		h.burst(1500, "w")
+		h.confirm(t, "knew=1", 2*time.Minute)
+	})
+	for _, values := range crashes[:4] {
+		wantBurstStored(t, values, quota, 1500)
+	}
+}
+
+// A step of the clock requires a rewrite, during which calls of Delete fail.
+func TestPatchLeavesRoom(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.fillNearly(20, failing(2, "Delete", "gossip.infos."))
+		h.start()
+		defer h.stop()
+		h.pass(3 * time.Minute)
+		h.setClock(5 * time.Second)
+		h.pass(time.Minute)
+		h.confirm(t, "knew=1", 2*time.Minute)
+	})
+}
