@@ -51,6 +51,8 @@ type cohort struct {
 	Segments set   `json:"segments"`
 }
 
+func (c *collector) hasGarbage() bool { return len(c.garbage) > 0 || c.hasNewGarbage }
+
 // waiting returns the header.Waiting of the next segment.
 func (db *DB) waiting() *cohort {
 	if len(db.garbage) == 0 {
@@ -213,6 +215,8 @@ func (db *DB) deleteFirst(ctx context.Context) (ok bool) {
 	if db.store.Delete(ctx, db.garbage[0].key()) != nil {
 		return false
 	}
-	db.garbage = db.garbage[1:]
+	if db.garbage = db.garbage[1:]; len(db.garbage) == 0 {
+		db.spareAt = 0 // the spare may fit now
+	}
 	return true
 }

@@ -18,10 +18,10 @@ import (
 // replaces a chunk, and the copy of the index keeps the range of whichever server holds it. Afterward, a chunk is like any other segment.
 type oldLog struct {
 	isUnsettled atomic.Bool
-	lastOld     chunkMark // the newest chunk that Load has found
-	missed      set       // the segments that Load could not read
-	isAnchored  bool      // whether a read has found lastOld unchanged after this run had stored a segment
-	loadedAt    int64     // the monotonic time at which Load began
+	lastOld     chunkMark     // the newest chunk that Load has found
+	oldSums     map[id]uint32 // nil unless Load has missed a segment; it then has the oldSum of each segment that Load has read
+	isAnchored  bool          // whether a read has found lastOld unchanged after this run had stored a segment
+	loadedAt    int64         // the monotonic time at which Load began
 }
 
 // A chunkMark identifies a chunk of the old layout and the time of its writing.
@@ -91,10 +91,15 @@ func (sc *scan) sumOldLog() uint32 {
 	return sum.Sum32()
 }
 
-// staleBefore returns a mark such that x, which appears now, is a chunk that a failover has brought back if it is older. The node has the
+// mayFillGap reports whether s is a chunk that a failover has changed since a start that has missed entries, which s may have.
+func (db *DB) mayFillGap(s *segment) bool {
+	return s.isOld() && db.isUnsettled.Load() && db.oldSums != nil && s.oldSum != db.oldSums[s.id]
+}
+
+// staleBefore returns a mark such that an older chunk that appears now is one that a failover has brought back. The node has the
 // later log, and such a chunk may have a value whose tombstone is under a number that the DB already knows.
-func (db *DB) staleBefore(x id) chunkMark {
-	if db.isUnsettled.Load() && !db.missed.has(x) {
+func (db *DB) staleBefore() chunkMark {
+	if db.isUnsettled.Load() && db.oldSums == nil {
 		return db.lastOld
 	}
 	return chunkMark{}

@@ -220,15 +220,18 @@ func TestClosedIndexWithoutCopyHidesNoChunk(t *testing.T) {
 	}
 }
 
+// The replica has all entries of the chunk that is damaged on the primary.
 func TestFailoverAfterStartWithDamagedChunk(t *testing.T) {
-	logs, s := oldLogs(t), newStore()
-	s.rows = logs[len(logs)-1]
-	s.rows["gossip.infos.6"] = []byte("x")
-	n := s.start(t)
-	s.rows = logs[0]
-	must(t, n.rewrite(t))
-	if got := s.values(t); got["gone"] != "" || got["a"] == "" {
-		t.Errorf("the store has the keys %v, want a and not gone", slices.Sorted(maps.Keys(got)))
+	for primary, damaged := range map[int]string{2: "gossip.infos.1", 5: "gossip.infos.6"} {
+		logs, s := oldLogs(t), newStore()
+		s.rows = logs[primary]
+		s.rows[damaged] = []byte("x")
+		n := s.start(t)
+		s.rows = logs[0]
+		must(t, n.rewrite(t))
+		if got := strings.Join(slices.Sorted(maps.Keys(s.values(t))), ""); got != oldKeys {
+			t.Errorf("%s is damaged: the store has the keys %q, want %q", damaged, got, oldKeys)
+		}
 	}
 }
 

@@ -22,6 +22,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	}
 	hadSpare := len(db.spares) > 0
 	defer func() {
+		db.hasCompacted = err == nil || !db.hasGarbage()
 		if (hadSpare || db.isFull()) && len(db.spares) == 0 && !note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
 			db.keepSpare(ctx) // before appends take its room
 		}
@@ -37,7 +38,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 		return err
 	}
 
-	w, size := &write{Note: note, replaces: make(set), mayUseSpare: true, isStep: true}, 0
+	w, size := &write{Note: note, replaces: make(set), isCompaction: true, isStep: true}, 0
 	flush := func() error {
 		if err := db.write(ctx, w); err != nil {
 			return err
@@ -45,7 +46,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 		if db.wasFull && db.fullAt >= began {
 			db.freeRoom(ctx, math.MaxInt) // spares the next step a failure
 		}
-		w, size = &write{Note: note, replaces: make(set), mayUseSpare: true, isStep: true}, 0
+		w, size = &write{Note: note, replaces: make(set), isCompaction: true, isStep: true}, 0
 		return nil
 	}
 	for _, p := range parts {
@@ -62,8 +63,9 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 		if err := flush(); err != nil {
 			return err
 		}
+		db.hasCompacted = true
 		db.keepSpare(ctx)
-		w.mayUseSpare = false
+		w.isCompaction = false
 	}
 
 	// Only now that all records are stored is it safe to replace the segments whose contents the DB has not looked at.

@@ -34,6 +34,8 @@ type room struct {
 	wasFull  bool  // whether a deletion has ever cured a Put
 	fullAt   int64 // the monotonic time at which that last happened
 
+	hasCompacted bool // whether a Rewrite has done what it can since a spare was last stored or deleted
+
 	spares      []int // the sizes of the spares in the store, sorted; there is normally at most one
 	spareAt     int64 // the monotonic time before which no spare is stored, because that has failed
 	sizeAtCheck int   // the result of Size at the last Refresh
@@ -50,6 +52,9 @@ func (db *DB) MayBeFull(note Note) bool {
 // if a few keys keep changing. hasRoom reports whether it has. Otherwise a Rewrite must follow before appends fill the store for good.
 func (db *DB) AppendToFull(ctx context.Context, note Note, recs []*core.Record) (isStored, hasRoom bool) {
 	if db.problem != nil || db.unrepaired != nil || len(db.tail.ids) < 2 || sizeOf(recs) > db.tailSize/4 {
+		return false, false
+	}
+	if db.needsWholeSpare() && sizeOf(db.tail.with(recs)) > db.tail.size-db.chunkSize/512 { // the spare would not fit again
 		return false, false
 	}
 	if db.mergeTail(ctx, note, recs, true) != nil {
@@ -77,7 +82,7 @@ func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error
 }
 
 func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, attempt func() error) error {
-	hasAny := len(db.garbage) > 0 || db.hasNewGarbage || mayUseSpare && len(db.spares) > 0
+	hasAny := db.hasGarbage() || mayUseSpare && len(db.spares) > 0
 	if !hasAny || !mayRepeat(ctx, err) || !db.relist(ctx) { // only a Put that fails after a successful List tells of no outage
 		return err
 	}
@@ -118,6 +123,9 @@ func (db *DB) spareSize(size int) int {
 	return min(size/spareShare, db.chunkSize+db.chunkSize/128)
 }
 
+// needsWholeSpare reports whether the spare guarantees a compaction, which it does only if no other write takes any of its room.
+func (db *DB) needsWholeSpare() bool { return db.spareSize(db.Size()) >= db.chunkSize }
+
 // wantsSpare reports whether the spares are far from right for entries of the given size.
 func (db *DB) wantsSpare(size int) bool {
 	want, have := db.spareSize(size), 0
@@ -128,16 +136,20 @@ func (db *DB) wantsSpare(size int) bool {
 	return (isSmall || have > 4*max(size/spareShare, 1)) && db.clock().Mono >= db.spareAt
 }
 
-// reserve stores a spare if there is none, before a write of the given size can take its room. It fails only if that write is larger
-// than the spare, and so would not fit either.
-func (db *DB) reserve(ctx context.Context, size int) error {
-	if len(db.spares) > 0 {
+// reserve stores the spare if it is missing, before another write can take its room. If that fails, only a compaction may write. If even
+// that has not helped, there is no room left to protect, and reserve returns nil.
+func (db *DB) reserve(ctx context.Context) error {
+	if len(db.spares) > 0 || db.hasCompacted && db.clock().Mono < db.spareAt {
 		return nil
 	}
-	if err := db.storeSpare(ctx); size >= db.spareSize(db.Size()) {
-		return err
+	err := db.storeSpare(ctx)
+	for n := 1; n < maxFailures && mayRepeat(ctx, err); n++ {
+		err = db.storeSpare(ctx)
 	}
-	return nil
+	if db.hasCompacted {
+		return nil
+	}
+	return err
 }
 
 // keepSpare stores a spare of the right size, if it can, and deletes the others.
@@ -159,7 +171,7 @@ func (db *DB) storeSpare(ctx context.Context) error {
 			db.spareAt = db.clock().Mono + int64(garbageDelay)
 			return err
 		}
-		db.spares = append(db.spares, want)
+		db.spares, db.hasCompacted = append(db.spares, want), false
 	}
 	db.deleteSpares(ctx, want)
 	if len(db.spares) > min(want, 1) {
@@ -176,7 +188,7 @@ func (db *DB) deleteSpares(ctx context.Context, keep int) bool {
 	})
 	slices.Sort(db.spares)
 	if len(db.spares) < before {
-		db.spareAt = 0
+		db.spareAt, db.hasCompacted = 0, false
 	}
 	return len(db.spares) < before
 }

@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 )
 
-// In these tests, a store is 90% full, and all of its entries change at once. Whatever else happens, it must keep the room for a compaction.
+// In these tests, a store is 90% full, and its entries keep changing. Whatever else happens, it must keep the room for a compaction.
 
 // A faultyDisk is 90% full, and fails a call if isFailing returns true.
 type faultyDisk struct {
@@ -104,13 +105,59 @@ func TestBurstAtStopLeavesRoom(t *testing.T) {
 	}
 }
 
-// The node crashes in a compaction that has used the spare. The next run begins with a burst.
-func TestBurstAfterCrashInCompaction(t *testing.T) {
+// hotKeys overwrites the entries of a largeOldStore of 14 chunks, except for those of the first chunk. A step therefore needs a whole spare.
+type hotKeys struct{ next int }
+
+func (k *hotKeys) change(h *host, count int) {
+	for ; count > 0; k.next++ {
+		if k.next%14 != 0 {
+			h.change(fmt.Sprint("k", k.next, "=", strings.Repeat("w", 10_300)))
+			count--
+		}
+	}
+}
+
+// wantStored starts a node on the given values, and makes writes of 100 KB until it has had to compact the store.
+func (k hotKeys) wantStored(t *testing.T, values map[string][]byte, quota int) {
+	withHost(t, func(h *host) {
+		h.values, h.cfg.Store = values, &limitedDisk{&h.disk, quota}
+		h.start()
+		defer h.stop()
+		for range 25 {
+			k.change(h, 10)
+			h.confirm(t, "knew=1", 2*time.Minute)
+			h.pass(2 * time.Second)
+		}
+	})
+}
+
+func TestSmallWritesLeaveRoom(t *testing.T) {
+	var values, stopped map[string][]byte
+	var quota int
+	var keys hotKeys
+	withHost(t, func(h *host) {
+		quota = h.fillNearly(14, failing(0, "", ""))
+		h.start()
+		h.pass(3 * time.Minute)
+		keys.change(h, (quota-h.size())/10_400-1)
+		h.confirm(t, "knew=1", time.Second)
+		values = h.clone().values
+		keys.change(h, 10) // the last write finds the store full
+		h.stop()
+		stopped = h.clone().values
+	})
+	keys.wantStored(t, values, quota)
+	keys.wantStored(t, stopped, quota)
+}
+
+// The node crashes in a compaction that has used the spare. The next run begins with a burst, or makes small writes.
+func TestCrashInCompactionLeavesRoom(t *testing.T) {
 	var crashes []map[string][]byte
 	var quota int
+	var keys hotKeys
 	withHost(t, func(h *host) {
 		isSpare := func(key string) bool { return strings.HasPrefix(key, "gossip.spare.") }
-		quota = h.fillNearly(15, func(string, string) bool {
+		quota = h.fillNearly(14, func(string, string) bool {
 			if values := h.clone().values; !slices.ContainsFunc(slices.Collect(maps.Keys(values)), isSpare) {
 				crashes = append(crashes, values)
 			}
@@ -119,12 +166,30 @@ func TestBurstAfterCrashInCompaction(t *testing.T) {
 		h.start()
 		defer h.stop()
 		h.pass(3 * time.Minute)
-		crashes = nil
-		h.burst(1500, "w")
-		h.confirm(t, "knew=1", 2*time.Minute)
+		for crashes = nil; len(crashes) == 0; {
+			keys.change(h, 20)
+			h.confirm(t, "knew=1", 2*time.Minute)
+		}
 	})
 	for _, values := range crashes[:4] {
-		wantBurstStored(t, values, quota, 1500)
+		wantBurstStored(t, maps.Clone(values), quota, 1400)
+		keys.wantStored(t, values, quota)
+	}
+}
+
+// The store has plenty of room, but refuses the spare, once or for good.
+func TestRefusedSpare(t *testing.T) {
+	for _, count := range []int{1, math.MaxInt} {
+		withHost(t, func(h *host) {
+			h.values = largeOldStore(1, 10_300)
+			h.cfg.Store = &faultyDisk{limitedDisk{&h.disk, math.MaxInt}, failing(count, "Put", "gossip.spare.")}
+			h.start()
+			defer h.stop()
+			for i := range 20 {
+				h.change(fmt.Sprint("knew", i, "=", strings.Repeat("w", 10_300)))
+			}
+			h.confirm(t, "knew=1", time.Duration(min(count-1, 60))*time.Second)
+		})
 	}
 }
 
