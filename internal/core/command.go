@@ -23,7 +23,6 @@ func (c *Core) command(cmd *Command) {
 		c.overlay.SetResolvers(cmd.Resolvers)
 		if cmd.Resolvers > 0 { // the seeds are unknown until the new resolvers have responded
 			c.catchUp.hasAllSeeds = false
-			c.ownInfos.setSeeds(nil)
 		}
 		c.sentinel.wake()
 	case OpLeave:

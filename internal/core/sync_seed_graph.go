@@ -91,8 +91,8 @@ func (u *catchUp) nameSeeds() {
 	u.ownInfos.setSeeds(named)
 }
 
-// keepsList reports whether the node has named a list, and its resolvers have since failed without returning a further seed. If it
-// withdrew the list, a new cluster would have to wait until the latest queries of all nodes had succeeded.
+// keepsList reports whether the node has named a list, and its resolvers have not responded in full since, or returned a further seed.
+// If it withdrew the list, a new cluster would have to wait until the latest queries of all nodes had succeeded.
 func (u *catchUp) keepsList() bool {
 	isNew := func(id uint64) bool { return !slices.Contains(u.listed, id) }
 	return len(u.ownInfos.seeds) > 0 && len(u.missingSeeds) == 0 && !slices.ContainsFunc(u.overlay.SeedMembers(), isNew)

@@ -305,14 +305,13 @@ func (r *Finder) sendResolved() {
 	own, others := r.cfg.Addr, core.NoOthers
 	named := slices.DeleteFunc(slices.Clone(addrs), func(a wire.Addr) bool { return a == own || a.Address == "" })
 	names, isKnown := r.names()
-	if r.cfg.Found(names, named, isKnown) {
-		isPartial = true
-	}
+	isHeld := r.cfg.Found(names, named, isKnown)
 	r.formerPeers = nil
 	if len(named) == 0 {
 		var isAsking bool
 		addrs, others, isAsking = r.cfg.Previous(failing)
 		isPartial = isPartial || isAsking
+		isHeld = isHeld || isAsking && len(addrs) == 0
 		r.formerPeers = addrs
 	}
 	addrs = slices.Concat(addrs, r.namesToDial())
@@ -321,7 +320,7 @@ func (r *Finder) sendResolved() {
 	}
 	r.cfg.Changed()
 	r.cfg.Step(core.Input{
-		Kind: core.InResolved, Addrs: addrs, Hosts: r.hostsOf(addrs), Others: others, IsPartial: isPartial,
+		Kind: core.InResolved, Addrs: addrs, Hosts: r.hostsOf(addrs), Others: others, IsPartial: isPartial || isHeld, IsHeld: isHeld,
 	})
 }
 
