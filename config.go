@@ -99,13 +99,16 @@ type Config struct {
 	AllowPlaintext bool
 
 	// Dir is the directory in which the node persists its identity, the addresses of its peers, and the entries
-	// selected by Persist. By default the node persists nothing. The directory is created if necessary, and only
+	// (see Persist). Without Dir or Store, the node persists nothing. The directory is created if necessary, and only
 	// one node can use it at a time.
 	Dir string
 
-	// Persist lists the key prefixes, such as "flag:", whose entries survive a restart of the whole cluster. By
-	// default no entries are persisted, even if Dir is set. Persist requires Dir or Store, and a prefix must not be
-	// empty. In a prefix, "*" stands for any text. See [gossip.Config.KeepInfos].
+	// Persist narrows the entries that survive a restart of the whole cluster to those with the given key prefixes, such as
+	// "flag:". If it is empty, a node with Dir or Store persists all entries, including counters, except for events, presence
+	// and the reports of rate limiters. The list []string{"-"} selects no entries. Bans are persisted in any case.
+	//
+	// Persist requires Dir or Store, and a prefix must not be empty. In a prefix, "*" stands for any text. See
+	// [gossip.Config.KeepInfos].
 	Persist []string
 
 	// Meta is the node's initial metadata, which other nodes read with the Meta method of a [Member]. By default it

@@ -28,7 +28,7 @@ import (
 // A node that reaches no ready node waits until all of its seeds are running, because one of them may hold the last copy of
 // the data. It waits for the seeds of its seeds too. Meanwhile its log says what is missing. So that nodes can start one at a
 // time, it does not wait for a seed on this machine that refuses the connection, nor for any seed if it has restored the entries
-// of an earlier run in which it was ready; see [Config.Persist]. [Config.WaitReady] removes both exceptions. A service that can
+// of an earlier run in which it was ready; see [Config.Dir]. [Config.WaitReady] removes both exceptions. A service that can
 // rebuild its data need never wait for a seed, and says so with
 //
 //	Setup: (*grapevine.Node).Bootstrap

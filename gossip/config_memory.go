@@ -9,8 +9,8 @@ import (
 
 const (
 	// memoryParts is the ratio of the runtime's memory limit to the default of Limits.Bytes. The counted size can reach
-	// almost twice Limits.Bytes, with the margin for peers, the reserve and the tombstones, and a counted byte takes up to
-	// 1.4 bytes of heap (see memorytest.TestHeapPerCountedByte). A node at all of those bounds therefore takes about 70% of
+	// a little over twice Limits.Bytes, with the margin for peers, the reserve and the tombstones, and a counted byte takes up to
+	// 1.4 bytes of heap (see memorytest.TestHeapPerCountedByte). A node at all of those bounds therefore takes about 75% of
 	// the memory, and one that is merely full at most 35%.
 	memoryParts = 4
 

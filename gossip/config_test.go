@@ -58,13 +58,13 @@ func TestNewRefusesNonUTF8Address(t *testing.T) {
 	}
 }
 
-func TestTombstoneTTLSetsRetention(t *testing.T) {
+func TestTombstoneTTLAppliesOnlyToExpiredEntries(t *testing.T) {
 	for _, tt := range []struct {
 		timers gossip.Timers
-		want   int // tombstones left after two hours
+		want   int // tombstones and expired entries left after two hours
 	}{
-		{timers: gossip.Timers{}, want: 1},
-		{timers: gossip.Timers{TombstoneTTL: time.Minute}},
+		{timers: gossip.Timers{}, want: 2},
+		{timers: gossip.Timers{TombstoneTTL: time.Minute}, want: 1},
 	} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			cfg := config(net, 1)
@@ -72,9 +72,12 @@ func TestTombstoneTTLSetsRetention(t *testing.T) {
 			g := start(t, cfg)
 			mustAdd(t, g, "k", "v")
 			nodetest.MustDelete(t, g, "k")
+			if err := g.AddInfo("brief", nil, time.Second); err != nil {
+				t.Fatal(err)
+			}
 			pass(2 * time.Hour)
-			if got := g.Status().Deletions; got != tt.want {
-				t.Errorf("with %+v, the node has %d tombstones, want %d", tt.timers, got, tt.want)
+			if got := g.Status(); got.Deletions != tt.want || got.Tombstones != 1 {
+				t.Errorf("with %+v, Deletions is %d and Tombstones %d, want %d and 1", tt.timers, got.Deletions, got.Tombstones, tt.want)
 			}
 		})
 	}

@@ -54,7 +54,7 @@
 //   - [Gossip.WaitRestored] and [Gossip.WaitCaughtUp] wait for single stages of startup. [Gossip.WaitFor] waits for
 //     a value, and [Gossip.Sync] and [Gossip.WaitStored] wait for earlier writes.
 //   - [Gossip.Revision] and [Gossip.WaitRevision] let a client read its own write on another node.
-//   - [Config.KeepInfos] makes entries survive a restart of the whole cluster.
+//   - [Config.Store] makes entries survive a restart of the whole cluster.
 //   - [Gossip.Status], [Gossip.Stats] and [Observer] monitor a node. [Gossip.Explain] tells where an entry came from.
 //
 // # CockroachDB API
@@ -95,10 +95,9 @@
 // to the higher node ID. A write supersedes every value of its key that the writer could have read, even if the clocks
 // are wrong. A versioned write is different, because the application supplies its timestamp in [WriteOptions.Version].
 //
-// A deletion is a write that leaves a tombstone. Nodes retain the tombstone for 30 days by default (see
-// [Timers.TombstoneTTL] and [Limits.Tombstones]). During that time, a node that missed the deletion cannot bring back
-// the value that it still holds. A new versioned write, however, is blocked for only one day by default, and then
-// restores the key. See "Timestamps" and "Deletions" in gossip/DESIGN.md.
+// A deletion is a write that leaves a tombstone. The tombstone does not expire, and rejects older
+// values and older versions of the key. Nodes evict tombstones beyond a budget, but keep those that an absent node needs
+// (see [Limits.Tombstones]). See "Timestamps" and "Deletions" in gossip/DESIGN.md.
 //
 // # Ordering
 //
@@ -109,9 +108,9 @@
 //
 // An older value of a key can appear in these cases:
 //
-//   - The newer entry has expired, or its tombstone has been garbage-collected or evicted, and another node still
+//   - The newer entry has expired, or its tombstone has been evicted, and another node still
 //     has the older value.
-//   - A versioned write restores a deleted key, as described above, or [WriteOptions.Repair] corrects a timestamp.
+//   - [WriteOptions.Repair] restores a deleted key, or corrects a timestamp.
 //   - The latest announcement of the key has ended, and an earlier one still lasts; see [Gossip.Announce].
 //   - The node refuses a write that it had queued, such as one with [WriteOptions.NoWait]. Local reads may already
 //     have returned the value of that write.

@@ -203,7 +203,7 @@ var problemErrors = map[core.Problem]error{
 }
 
 var (
-	errEvicted = fmt.Errorf("%w: tombstones were evicted, so deleted keys may reappear; "+
+	errEvicted = fmt.Errorf("%w: tombstones that an absent node may need were evicted, so deleted keys may reappear; "+
 		"raise Limits.Tombstones, or Limits.Bytes if that is reached", ErrLimit)
 	errEvictedForOrigins = fmt.Errorf("%w: tombstones of past runs were evicted so that a node could join, "+
 		"and deleted keys may reappear; raise Limits.Origins", ErrLimit)

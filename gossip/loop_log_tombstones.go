@@ -29,31 +29,29 @@ func (l *loop) warnOfWithdrawals(peer Peer, now core.Now, hint string) {
 	})
 }
 
-// logCrowdedTombstones warns that the node will soon evict tombstones.
+// logCrowdedTombstones warns that the node will soon evict exposed tombstones.
 func (l *loop) logCrowdedTombstones() {
 	use := l.core.TombstoneUse()
-	limits := l.g.coreLimits()
 	l.log.Report(nodelog.Event{
 		Level: slog.LevelWarn,
 		Text:  "tombstones are approaching their budget",
 		Args: []any{
 			"tombstones", l.core.Tombstones(),
-			"limit", limits.Retained(),
 			"prefix", use.Prefix,
 			"oldest", time.Duration(use.Oldest).Round(time.Second),
-			"hint", "the oldest tombstones with this prefix will be evicted; list the keys that must stay deleted in " +
-				"Config.ProtectDeletions (for gossipd, --protect-deletions), and delete fewer other keys " +
-				"or raise Limits.Tombstones (Limits.Bytes if there are far fewer than the limit)",
+			"hint", "the oldest tombstones with this prefix will be evicted although an absent node may need them; " +
+				"raise Limits.Tombstones (Limits.Bytes if there are far fewer than eight times the limit)",
 		},
 	})
 }
 
-// logEvictedTombstones reports the DeletionsEvicted event e.
+// logEvictedTombstones reports the DeletionsEvicted event e, with the time before which a node must not have gone missing.
 func (l *loop) logEvictedTombstones(e coreEvent) {
 	l.stats.tombstonesEvicted.Add(uint64(e.Count))
 	retention, prefix := l.g.retention()
 	err := errEvictedForOrigins
-	args := []any{"retention", retention.Round(time.Second)}
+	since := time.Unix(0, l.now().Wall).Add(-retention).UTC()
+	args := []any{"retention", retention.Round(time.Second), "stale_if_absent_before", since.Truncate(time.Second).Add(time.Second)}
 	if e.Text != "origins" {
 		err = errEvicted
 		args = append(args, "prefix", prefix)

@@ -144,9 +144,9 @@ func (l *loop) mayHaveReplaced(want, rec *core.Record) bool {
 	case want.TTL() != 0 && want.EndedAt() <= now:
 		return true
 	}
-	// A tombstone remains for as long as the value would have lived, up to the retention period.
+	// A tombstone remains for as long as the value would have lived, unless it is evicted, which is likely only if it is old.
 	written := max(want.Stamp().Wall, want.IgnoresDeletionsTo())
-	return store.After(written, store.Retention(int64(l.cfg.Timers.TombstoneTTL))) <= now
+	return store.After(written, store.LongAgo(int64(l.cfg.Timers.TombstoneTTL))) <= now
 }
 
 // hasReceived reports whether the version vector shows that the node has received the write want, or a record that

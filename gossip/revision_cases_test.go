@@ -22,7 +22,7 @@ type revisionStage struct {
 	revision string
 }
 
-const stageTombstoneTTL = 10 * time.Second // a tombstone is retained for 30 times as long
+const stageTombstoneTTL = 10 * time.Second
 
 func (e *revisionStage) put(node int, value string, opts *gossip.WriteOptions) {
 	nodetest.Must(e.Sim, e.App(node).Put(e.Context(), "k", []byte(value), opts))
@@ -61,6 +61,19 @@ func (e *revisionStage) fill(n, size int, ttl time.Duration) {
 		opts := &gossip.WriteOptions{TTL: ttl, NoWait: true}
 		nodetest.Must(e.Sim, e.App(0).Put(e.Context(), fmt.Sprint("other:", i), make([]byte, size), opts))
 	}
+}
+
+func withOneTombstone(_ int, cfg *gossip.Config) { cfg.Limits.Tombstones = 1 }
+
+// evict makes nodes that are configured withOneTombstone evict that of the key. The other keys have no common prefix, and the
+// tombstones of those with an old version are exposed.
+func (e *revisionStage) evict() {
+	for i := range 20 {
+		key, opts := strings.Repeat("x", 1+i), []*gossip.WriteOptions{nil, asVersion(2)}[i%2]
+		nodetest.Must(e.Sim, e.App(0).Put(e.Context(), key, nil, opts))
+		nodetest.Must(e.Sim, e.App(0).Delete(e.Context(), key, nil))
+	}
+	e.RunFor(70 * time.Second)
 }
 
 // skew sets the wall clock of a node ahead.
@@ -210,14 +223,15 @@ func TestRevisionCases(t *testing.T) {
 			e.delete(0)
 			e.RunFor(stageTombstoneTTL + time.Second)
 			e.Partition(2)
-			e.put(0, "a", asVersion(2))
+			e.RunFor(time.Minute) // a repair would wait for a node that has only just failed
+			e.put(0, "a", &gossip.WriteOptions{Version: time.Unix(2, 0), Repair: true})
 			e.take(0)
 		}},
 		{name: "deletion overridden by an import", has: true, reads: "a", run: func(e stage) {
 			e.delete(0)
 			e.take(0)
 			e.RunFor(stageTombstoneTTL + time.Second)
-			e.put(1, "a", asVersion(2))
+			e.put(1, "a", &gossip.WriteOptions{Version: time.Unix(2, 0), Repair: true})
 			e.rest()
 		}},
 		{name: "repair", has: true, reads: "good", run: func(e stage) {
@@ -371,11 +385,12 @@ func TestRevisionCases(t *testing.T) {
 			e.RunFor(2 * stageTombstoneTTL)
 			e.wantCollected()
 		}},
-		{name: "ordinary tombstone collected", has: true, reads: absent, run: func(e stage) {
+		{name: "ordinary tombstone evicted", has: true, reads: absent, configure: withOneTombstone, run: func(e stage) {
 			e.put(0, "a", nil)
 			e.take(0)
 			e.delete(0)
 			e.RunFor(31 * stageTombstoneTTL)
+			e.evict()
 			e.wantCollected()
 		}},
 		{name: "collected, and the writer has left", has: true, reads: absent, run: func(e stage) {
@@ -403,13 +418,14 @@ func TestRevisionCases(t *testing.T) {
 			e.delete(0)
 			e.take(0)
 		}},
-		{name: "deleted value has come back", reads: "old", run: func(e stage) {
+		{name: "deleted value has come back", reads: "old", configure: withOneTombstone, run: func(e stage) {
 			e.put(0, "old", asVersion(2))
 			e.rest()
 			e.Crash(2)
 			e.delete(0)
 			e.take(0)
 			e.RunFor(31 * stageTombstoneTTL)
+			e.evict()
 			e.Start(2)
 			e.rest()
 		}},

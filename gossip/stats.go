@@ -27,10 +27,9 @@ type Stats struct {
 	// value that exceeds [Limits.Value] or [KeyOptions.MaxSize].
 	WritesLimited uint64
 
-	// TombstonesEvicted counts the tombstones that this node evicted before the end of their retention period,
-	// because of [Limits.Tombstones], [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions
-	// can bring the key back. The tombstones of ephemeral and announced entries are not counted, because those
-	// entries expire anyway.
+	// TombstonesEvicted counts the exposed tombstones, those that an absent node may need, that this node evicted because
+	// of [Limits.Tombstones], [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions can bring the key
+	// back. Evicting other tombstones is normal, and is not counted.
 	TombstonesEvicted uint64
 
 	// WithdrawalsEvicted counts the withdrawals, or tombstones of announced entries, that this node evicted early.
@@ -42,8 +41,7 @@ type Stats struct {
 	// RetentionExceeded counts signs that some node was out of contact for longer than tombstones are retained, in
 	// which case deleted keys may reappear. The node counts these signs:
 	//
-	//   - It starts from a Store that was last written longer ago than the retention period.
-	//   - It receives an unknown entry that is older than a tombstone that it has garbage-collected or evicted.
+	//   - It receives an unknown entry that is older than a tombstone that it has evicted, and that may have been deleted.
 	//     This sign is counted at most 24 times per [Timers.TombstoneTTL].
 	//   - It finds that it has missed withdrawals of announced entries, because its peers have evicted them or
 	//     because they expired while its machine was suspended.

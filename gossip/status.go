@@ -69,16 +69,15 @@ type Status struct {
 	InfosLimit int // the configured Limits.Infos
 	Deletions  int // number of deleted and expired entries that have not been garbage-collected
 
-	Tombstones      int // number of deleted entries among Deletions, which count toward Limits.Tombstones
-	TombstonesLimit int // number of tombstones that fit before any are evicted early; see Limits.Tombstones
+	Tombstones      int // number of deleted entries among Deletions, including the exposed ones; see Limits.Tombstones
+	TombstonesLimit int // number of tombstones that the node retains indefinitely, besides eight times as many exposed ones
 
-	// Retention is how long another node may have been out of contact without bringing deleted keys back, because
-	// this node remembers every deletion of that period. Normally it is the full retention period; see
-	// [Timers.TombstoneTTL].
+	// Retention is how long another node, or its disk, may have been absent without bringing deleted keys back. Normally
+	// there is no such limit, and Retention is math.MaxInt64.
 	//
-	// Once the node has evicted tombstones, Retention is at most the age of the newest one that it has evicted. If
-	// the node has evicted none but its budget is nearly full, Retention is the age of its oldest tombstone under
-	// BusyPrefix, because its peers may have evicted older ones.
+	// Once the node has evicted exposed tombstones (see [Limits.Tombstones]), Retention is the age of the newest one that it
+	// has evicted. If the node has evicted none but their room is nearly full, Retention is the age of its oldest exposed
+	// tombstone under BusyPrefix, because its peers may have evicted older ones.
 	Retention time.Duration
 
 	// WithdrawalRetention is how long another node may have been out of contact without missing the withdrawal of
@@ -87,11 +86,11 @@ type Status struct {
 	// at most the age of the newest one that was evicted; see [Limits.Tombstones].
 	WithdrawalRetention time.Duration
 
-	// BusyPrefix is the key prefix whose tombstones the node evicts first. It is "" until the tombstones reach 80%
-	// of their budget; see [Limits.Tombstones].
+	// BusyPrefix is the key prefix whose exposed tombstones the node evicts first. It is "" until those tombstones
+	// fill 80% of their room; see [Limits.Tombstones].
 	//
 	// A "*" in the prefix stands for any word, as in "user:*:job". The prefix "*" stands for keys that have no word
-	// in common, and the prefix "node:" for the members that have left.
+	// in common.
 	BusyPrefix string
 
 	Origins      int // number of runs of nodes, past and present, that count toward Limits.Origins

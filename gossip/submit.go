@@ -120,7 +120,7 @@ func (g *Gossip) submit(c *command) (err error) {
 
 	if c.mode.skipUnchanged && g.isUnchanged(c) {
 		c.skipped = true
-		if core.HasAnyPrefix(c.Key, g.cfg.KeepInfos) {
+		if core.HasAnyPrefix(c.Key, g.cfg.keptPrefixes()) {
 			g.owned.hasSkippedKept.Store(true)
 		}
 		return nil

@@ -14,8 +14,8 @@
 // the additions of the last 250 ms or so, and any that a limit such as [gossip.Limits.WriteRate] has held back; see
 // [Counter.Err]. Otherwise they are all additions since the node was cut off.
 //
-// To keep additions through a crash during a partition, or through a restart of all nodes, persist the prefix name+":"
-// (see [gossip.Config.KeepInfos]). A crash can then still lose those of the last two seconds or so.
+// To keep additions through a crash during a partition, or through a restart of all nodes, give the nodes a store. If
+// [gossip.Config.KeepInfos] is set, it must cover the prefix name+":". A crash can then still lose those of the last two seconds or so.
 //
 // # Cost
 //

@@ -21,7 +21,7 @@ func counters(s gossip.Stats) []counter {
 		{"InfosRefused", s.InfosRefused, "local or remote entries that this node rejected: see the log for the reason", true},
 		{"LimitHits", s.LimitHits, "times that data was rejected because of Limits.Infos, Bytes or Origins: raise the limit, or find out which node writes the most", true},
 		{"WritesLimited", s.WritesLimited, "local writes refused because of a limit on total bytes, entries, rate or queued calls: delete entries, write less, or raise the limit", true},
-		{"TombstonesEvicted", s.TombstonesEvicted, "tombstones evicted early, so deleted keys may reappear: raise Limits.Tombstones, or Limits.Origins if that limit was reached", true},
+		{"TombstonesEvicted", s.TombstonesEvicted, "tombstones evicted although an absent node may need them, so deleted keys may reappear: raise Limits.Tombstones, or Limits.Origins if that limit was reached", true},
 		{"RetentionExceeded", s.RetentionExceeded, "times that a node appears to have been offline for longer than tombstones are retained: deleted keys may have reappeared, or withdrawn announcements may remain; the log says which", true},
 		{"VersionsBlocked", s.VersionsBlocked, "versioned writes that had no effect because the key has a timestamp in the future: see the log for the key, and write it with WriteOptions.Repair (put --repair in gossipd)", true},
 		{"ClocksAhead", s.ClocksAhead, "entries from a node whose clock is ahead: check that node's time synchronization", true},

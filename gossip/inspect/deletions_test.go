@@ -1,6 +1,7 @@
 package inspect_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -20,12 +21,13 @@ func wantDetail(t *testing.T, g *gossip.Gossip, want string) {
 
 func TestVerdictOfBusyPrefix(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: net.Listen("host"), Limits: gossip.Limits{Tombstones: 100}})
+		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: net.Listen("host"), Limits: gossip.Limits{Tombstones: 12}})
 		defer g.Start(t.Context())()
 		key := func(i int) string { return fmt.Sprint("<job\u202e>:", i) }
 		deleteJobs := func(from, to int) {
 			for i := from; i < to; i++ {
-				if err := g.Delete(t.Context(), key(i), nil); err != nil {
+				old := &gossip.WriteOptions{Version: time.Unix(1, 0)} // an absent node may hold the key
+				if err := errors.Join(g.Put(t.Context(), key(i), nil, old), g.Delete(t.Context(), key(i), nil)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -37,7 +39,7 @@ func TestVerdictOfBusyPrefix(t *testing.T) {
 		deleteJobs(50, 90)
 		wantVerdict(t, g, "warning", "This node is running out of room for tombstones.")
 		wantDetail(t, g, `the prefix "<job\u202e>" first`)
-		wantDetail(t, g, "the last 30 days")
+		wantDetail(t, g, "not yet evicted")
 		deleteJobs(90, 110)
 		wantDetail(t, g, "the last 3 min")
 

@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -125,7 +126,7 @@ func assess(s *state) verdict {
 		// Keep the prefix out of the headline, because it alternates between prefixes that are equally busy.
 		say(levelWarning, "This node is running out of room for tombstones.", fmt.Sprintf(
 			"It evicts those with the prefix %q first. Give such keys a TTL instead of deleting them, or raise Limits.Tombstones "+
-				"(Limits.Bytes if the tombstones are few but large). List the keys that must stay deleted in Config.ProtectDeletions. %s", s.busyPrefix, s.retentionSummary()))
+				"(Limits.Bytes if the tombstones are few but large). %s", s.busyPrefix, s.retentionSummary()))
 	}
 	if n := s.Node.Withheld; n > 0 {
 		say(levelWarning, fmt.Sprintf("This node is missing %s because of size limits.", plural(n, "entry", "entries")),
@@ -266,8 +267,11 @@ func (s *state) pauseSummary() string {
 
 // retentionSummary says for how long deletions hold.
 func (s *state) retentionSummary() string {
-	return fmt.Sprintf("This node remembers every deletion of the last %s. "+
-		"A node that is out of contact for longer can bring deleted keys back.", ago(s.retention.Seconds()))
+	if s.retention == math.MaxInt64 {
+		return "It has not yet evicted a tombstone that an absent node may need."
+	}
+	return fmt.Sprintf("This node remembers the deletions of the last %s that an absent node may need. "+
+		"A node or a disk that has been absent for longer can bring deleted keys back.", ago(s.retention.Seconds()))
 }
 
 // lagSummary says for how long and by how much the node is behind. These figures stay out of the verdict's Text,

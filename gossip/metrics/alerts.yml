@@ -302,36 +302,25 @@ groups:
             The error that the application receives names the limit, and so does the status page while writes
             are refused. Delete entries, write less, or raise that limit. Oversized keys and values do not count.
 
-      - alert: GrapevineTombstonesNearlyFull
-        expr: >- # two busy prefixes take turns in the label, which would keep restarting a "for" clause
-          last_over_time(grapevine_tombstone_retention_seconds{prefix!=""}[10m])
-        labels:
-          severity: warning
-        annotations:
-          summary: "{{ $labels.instance }} is running out of room for tombstones, and evicts those of {{ $labels.prefix }} first"
-          description: >-
-            The node remembers every deletion for {{ $value | humanizeDuration }}, and evictions shorten that
-            period. Give the keys with this prefix a TTL instead of deleting them, or raise Limits.Tombstones
-            (for gossipd, --max-tombstones) on all nodes. If grapevine_tombstones is well below its limit, raise
-            Limits.Bytes instead. List the keys that must stay deleted in Config.ProtectDeletions
-            (--protect-deletions). In the prefix, "*" stands for any word, or alone for any key.
-
       - alert: GrapevineTombstonesEvicted
-        expr: >- # increase() alone misses events between a node's start and its first scrape
-          increase(grapevine_tombstones_evicted_total[1h]) > 0
-          or grapevine_tombstones_evicted_total > 0 and time() - grapevine_start_time_seconds < 3600
-          or grapevine_tombstones_evicted_total > 0
-          unless grapevine_tombstones_evicted_total <= last_over_time(grapevine_tombstones_evicted_total[1d] offset 1h)
+        # Two busy prefixes take turns in the label, and increase() alone misses events between a node's start and its first scrape.
+        expr: >-
+          last_over_time(grapevine_tombstone_retention_seconds[10m]) < +Inf
+          and ignoring (prefix) (
+            increase(grapevine_tombstones_evicted_total[1h]) > 0
+            or grapevine_tombstones_evicted_total > 0 and time() - grapevine_start_time_seconds < 3600
+            or grapevine_tombstones_evicted_total > 0
+            unless grapevine_tombstones_evicted_total <= last_over_time(grapevine_tombstones_evicted_total[1d] offset 1h)
+          )
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has evicted tombstones, so deleted keys may reappear"
+          summary: '{{ $labels.instance }} has evicted tombstones of {{ or $labels.prefix "*" }} that an absent node may need'
           description: >-
-            A node that missed these deletions can restore the keys when it reconnects. Evictions begin with the
-            busiest key prefix, which is the label "prefix" of grapevine_tombstone_retention_seconds. The
-            tombstones of ephemeral and announced entries do not count. Raise Limits.Tombstones (for gossipd,
-            --max-tombstones) on all nodes, or delete fewer distinct keys. If grapevine_tombstones is well below its
-            limit, raise Limits.Bytes or Limits.Origins instead.
+            A node or a disk that has been absent for more than {{ $value | humanizeDuration }} is too old to return, because
+            it can bring deleted keys back. Give it an empty store. To allow for longer absences, raise Limits.Tombstones
+            (for gossipd, --max-tombstones) on all nodes. If grapevine_tombstones is well below eight times its limit, raise
+            Limits.Bytes or Limits.Origins instead. In the prefix, "*" stands for any word, or alone for any key.
 
       - alert: GrapevineRetentionExceeded
         expr: >- # increase() alone misses events between a node's start and its first scrape
@@ -344,8 +333,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} may have keys that were deleted or withdrawn"
           description: >-
-            This node or a peer was down or partitioned for longer than tombstones are retained: 30 times
-            TombstoneTTL, or less if they were evicted (see grapevine_tombstone_retention_seconds). Search the
+            This node or a peer was down or partitioned for so long that tombstones have been evicted
+            (see grapevine_tombstone_retention_seconds), or was restored from an old copy of its store. Search the
             node's log for "deleted entries may reappear", and delete any keys that have reappeared.
             If the log says "may list announcements that have been withdrawn" instead, the outage exceeded the
             grapevine_withdrawal_retention_seconds of a peer. The node may then show users who have logged out
@@ -398,7 +387,7 @@ groups:
           summary: "{{ $labels.instance }} cannot write to its Store"
           description: >-
             The node's log has the cause, such as a full or stalled disk. Do not stop the whole cluster until this is fixed, or entries
-            under Config.KeepInfos that no node has persisted will be lost.
+            that no node has persisted will be lost.
 
       - alert: GrapevineResolverFailing
         expr: increase(grapevine_resolver_errors_total[10m]) > 0

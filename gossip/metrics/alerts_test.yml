@@ -423,7 +423,9 @@ tests:
       - {series: 'grapevine_callback_panics_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
       - {series: 'grapevine_callback_panics_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad"}', values: '60x180'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good"}', values: '60x180'}
       - {series: 'grapevine_retention_exceeded_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
       - {series: 'grapevine_retention_exceeded_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
       - {series: 'grapevine_versions_blocked_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
@@ -453,7 +455,9 @@ tests:
       - {series: 'grapevine_callback_panics_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
       - {series: 'grapevine_callback_panics_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="restarts"}', values: '60x180'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="returns"}', values: '60x180'}
       - {series: 'grapevine_retention_exceeded_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
       - {series: 'grapevine_retention_exceeded_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
       - {series: 'grapevine_versions_blocked_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
@@ -471,45 +475,37 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineWritesLimited", job="j", instance="bad"}', value: 1}]
 
-  - name: GrapevineTombstonesNearlyFull
+  - name: GrapevineTombstonesEvicted names the prefixes that take turns, and no node whose room is only nearly full
     interval: 30s
     input_series:
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad"}', values: '2592000x9 stale'}
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="job:"}', values: '_x10 2592000x10 stale'}
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good"}', values: '2592000x80'}
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good after evictions"}', values: '60+30x80'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad"}', values: '0 1 2 3 4'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad"}', values: '+Inf stale'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="job:"}', values: '_ 60 stale 60 stale'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="task:"}', values: '_ _ 60 stale 60'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good"}', values: '0x4'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good",prefix="job:"}', values: '60x4'}
     promql_expr_test:
-      - expr: *fired
-        eval_time: 40m
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m
         exp_samples:
-          - {labels: '{alertname="GrapevineTombstonesNearlyFull", job="j", instance="bad"}', value: 1}
-      - expr: &crowded ALERTS{alertstate="firing"} # it fires at the first scrape with a prefix
-        eval_time: 5m
-        exp_samples:
-          - {labels: 'ALERTS{alertname="GrapevineTombstonesNearlyFull", alertstate="firing", severity="warning", job="j", instance="bad", prefix="job:"}', value: 1}
-      - {expr: *crowded, eval_time: 21m}
-
-  - name: GrapevineTombstonesNearlyFull keeps firing while two prefixes take turns
-    interval: 30s
-    input_series:
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="job:"}', values: '60 stale 60 stale'}
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="task:"}', values: '_ 60 stale 60'}
-    promql_expr_test:
-      - expr: *crowded
-        eval_time: 90s
-        exp_samples:
-          - {labels: 'ALERTS{alertname="GrapevineTombstonesNearlyFull", alertstate="firing", severity="warning", job="j", instance="bad", prefix="job:"}', value: 1}
-          - {labels: 'ALERTS{alertname="GrapevineTombstonesNearlyFull", alertstate="firing", severity="warning", job="j", instance="bad", prefix="task:"}', value: 1}
+          - {labels: 'ALERTS{alertname="GrapevineTombstonesEvicted", alertstate="firing", severity="warning", job="j", instance="bad", prefix="job:"}', value: 1}
+          - {labels: 'ALERTS{alertname="GrapevineTombstonesEvicted", alertstate="firing", severity="warning", job="j", instance="bad", prefix="task:"}', value: 1}
 
   - name: GrapevineTombstonesEvicted
     interval: 1m
     input_series:
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad"}', values: '0x150 1x30'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad"}', values: '60x180'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad at the first scrape"}', values: '_x150 1x30'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad at the first scrape"}', values: '60x180'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad again after a restart"}', values: '1x180'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad again after a restart"}', values: '60x180'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good"}', values: '0x180'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good"}', values: '60x180'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good after an hour"}', values: '1x180'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good after an hour"}', values: '60x180'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good after a restart"}', values: '1x20 0x160'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good after a restart"}', values: '60x180'}
       - {series: 'grapevine_start_time_seconds{job="j",instance="bad again after a restart"}', values: '1x150 9000x30'}
       - {series: 'grapevine_start_time_seconds{job="j",instance="good"}', values: '1x150 9000x30'}
       - {series: 'grapevine_start_time_seconds{job="j",instance="good after an hour"}', values: '1x180'}

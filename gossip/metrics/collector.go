@@ -57,6 +57,7 @@ package metrics
 import (
 	"context"
 	"crypto/tls"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -231,7 +232,7 @@ func counters(s gossip.Stats) []single[uint64] {
 		{"infos_refused_total", "Local or remote entries that this node rejected.", s.InfosRefused},
 		{"grafts_total", "Requests for entries that a peer advertised but that did not arrive in time.", s.Grafts},
 		{"infos_expired_total", "Entries that reached the end of their TTL on this node.", s.InfosExpired},
-		{"tombstones_evicted_total", "Tombstones evicted before the end of their retention period.", s.TombstonesEvicted},
+		{"tombstones_evicted_total", "Tombstones evicted although an absent node may need them.", s.TombstonesEvicted},
 		{"withdrawals_evicted_total", "Tombstones of withdrawn announcements that were evicted early, " +
 			"which is routine if many users log out.", s.WithdrawalsEvicted},
 		{"retention_exceeded_total", "Times that a node appears to have been offline for longer than tombstones " +
@@ -298,7 +299,7 @@ func gauges(s gossip.Status) []single[float64] {
 			float64(s.DeletionBytes)},
 		{"deletions", "Deleted and expired entries that have not been garbage-collected yet.", float64(s.Deletions)},
 		{"tombstones", "Tombstones that the node retains.", float64(s.Tombstones)},
-		{"tombstones_limit", "Tombstones that the node can retain for the whole retention period.",
+		{"tombstones_limit", "Tombstones that the node retains indefinitely, besides eight times as many that absent nodes may need.",
 			float64(s.TombstonesLimit)},
 		{"withdrawal_retention_seconds", "How long another node may be out of contact and still learn of every withdrawn " +
 			"announcement from this node. An hour unless withdrawals have been evicted.", s.WithdrawalRetention.Seconds()},
@@ -348,8 +349,8 @@ var (
 	roundTrip = describe("round_trip_seconds",
 		"Minimum measured round-trip time to the most distant linked peer. Absent if no round trip has been measured.")
 	retention = describe("tombstone_retention_seconds",
-		"How far back the node remembers every deletion. The label is empty unless the tombstones are close to their "+
-			"budget, and then gives the key prefix whose tombstones are evicted first.", "prefix")
+		"How long a node or a disk may be absent without bringing deleted keys back, normally +Inf. The label is empty unless "+
+			"the tombstones that absent nodes may need nearly fill their room, and then gives the key prefix that is evicted first.", "prefix")
 	certificate = describe("certificate_needs_care",
 		"1 if the node's certificate has expired or expires soon, is missing a key usage, or can no longer be read, else 0.")
 	memberStates = describe("members", "Cluster members by state, as seen by this node.", "state")
@@ -434,7 +435,11 @@ func collectStatus(ch chan<- prometheus.Metric, s gossip.Status) {
 	for i, m := range gauges(s) {
 		ch <- gauge(gaugeDescs[i], m.value)
 	}
-	ch <- gauge(retention, s.Retention.Seconds(), strings.ToValidUTF8(s.BusyPrefix, "\uFFFD")) // an invalid label would panic
+	seconds := s.Retention.Seconds()
+	if s.Retention == math.MaxInt64 {
+		seconds = math.Inf(1)
+	}
+	ch <- gauge(retention, seconds, strings.ToValidUTF8(s.BusyPrefix, "\uFFFD")) // an invalid label would panic
 	incoming, outgoing, longest := 0, 0, time.Duration(0)
 	for _, l := range s.Links {
 		longest = max(longest, l.RoundTrip)

@@ -1,7 +1,9 @@
 package metrics_test
 
 import (
+	"errors"
 	"fmt"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,11 +16,12 @@ import (
 // TestTombstoneRetention checks that the label names the busy prefix before the first eviction shortens the retention.
 func TestTombstoneRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Limits.Tombstones = 100 }})
+		n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Limits.Tombstones = 12 }})
 		c := metrics.New(n.Gossip, nil)
 		deleteJobs := func(from, to int) {
 			for i := from; i < to; i++ {
-				if err := n.Delete(t.Context(), fmt.Sprint("job:", i), nil); err != nil {
+				key, old := fmt.Sprint("job:", i), &gossip.WriteOptions{Version: time.Unix(1, 0)} // an absent node may hold the key
+				if err := errors.Join(n.Put(t.Context(), key, nil, old), n.Delete(t.Context(), key, nil)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -26,12 +29,12 @@ func TestTombstoneRetention(t *testing.T) {
 			synctest.Wait()
 		}
 		const calm, busy = `grapevine_tombstone_retention_seconds{prefix=""}`, `grapevine_tombstone_retention_seconds{prefix="job:"}`
-		full := 30 * gossip.DefaultTombstoneTTL.Seconds()
+		full := math.Inf(1)
 		deleteJobs(0, 50)
 		expect(t, c, map[string]float64{calm: full, busy: -1})
 		deleteJobs(50, 90)
 		expect(t, c, map[string]float64{calm: -1, busy: full, "grapevine_tombstones_evicted_total": 0})
-		deleteJobs(90, 110)
+		deleteJobs(90, 106)
 		expect(t, c, map[string]float64{calm: -1, busy: 180, "grapevine_tombstones_evicted_total": 10})
 	})
 }

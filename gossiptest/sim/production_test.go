@@ -130,7 +130,8 @@ func (p *production) Start(i int) {
 		g, err := gossip.New(gossip.Config{
 			ClusterID: "test", NodeID: gossip.NodeID(i + 1), Transport: r.Transport(), Clock: r.Clock(), Store: r.Store(),
 			Resolvers: []resolver.Resolver{r.Resolver()}, Seed: uint64(1000*i + r.Number()),
-			Limits: gossip.Limits{Bytes: core.DefaultBytes}, // the default of a real node depends on the platform
+			KeepInfos: []string{"-"},                           // the engine cannot replay the records that a core has restored
+			Limits:    gossip.Limits{Bytes: core.DefaultBytes}, // the default of a real node depends on the platform
 		})
 		if err != nil {
 			p.t.Error(err)

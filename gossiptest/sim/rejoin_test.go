@@ -222,8 +222,7 @@ func TestRejoinAfterLongOutage(t *testing.T) {
 			},
 		},
 		{
-			// Each side has garbage-collected its tombstone, so both entries reappear on every node.
-			name: "two parts for longer than the retention period", nodes: 5, tombstoneTTL: time.Hour,
+			name: "two parts for 31 times TombstoneTTL", nodes: 5, tombstoneTTL: time.Hour,
 			play: func(s stage) {
 				s.add(1, "a")
 				s.add(1, "b")
@@ -234,7 +233,6 @@ func TestRejoinAfterLongOutage(t *testing.T) {
 				s.remove(4, "b")
 				s.RunFor(31 * time.Hour)
 			},
-			want: []string{"a", "b"},
 		},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -10,9 +10,8 @@ import (
 )
 
 // TestOutageLongerThanTombstoneTTL has some nodes miss a deletion and return 50 hours later, after its tombstone
-// was garbage-collected. They must drop the deleted entry, and all nodes must receive the entries written in the
-// meantime. The deletion must also hold if all nodes were down. After an even partition, the two halves need only
-// converge.
+// has aged. They must drop the deleted entry, and all nodes must receive the entries written in the
+// meantime. The deletion must also hold if all nodes were down.
 func TestOutageLongerThanTombstoneTTL(t *testing.T) {
 	const away = 50 * time.Hour
 	crash := func(nodes ...int) func(*sim.Swarm) {
@@ -32,7 +31,6 @@ func TestOutageLongerThanTombstoneTTL(t *testing.T) {
 		comeBack func(*sim.Swarm)
 		deletes  int   // the node that deletes
 		writes   []int // nodes that write meanwhile
-		halves   bool  // an even partition, in which the deletion may or may not hold
 	}{
 		{name: "cut off", leave: cut(4), comeBack: (*sim.Swarm).Heal, writes: []int{0, 4}},
 		{name: "down", leave: crash(4), comeBack: start(4), writes: []int{0}},
@@ -40,7 +38,7 @@ func TestOutageLongerThanTombstoneTTL(t *testing.T) {
 		{name: "all down", leave: crash(4), last: crash(0, 1, 2, 3), comeBack: start(4, 3, 2, 1, 0), writes: []int{0}},
 		{name: "cut off, and restarted there twice", leave: func(s *sim.Swarm) { cut(4)(s); restart(s, 4) },
 			comeBack: func(s *sim.Swarm) { restart(s, 4); s.RunFor(time.Hour); s.Heal() }, writes: []int{0, 4}},
-		{name: "two parts", leave: cut(3, 4), comeBack: (*sim.Swarm).Heal, writes: []int{0, 4}, halves: true},
+		{name: "two parts", leave: cut(3, 4), comeBack: (*sim.Swarm).Heal, writes: []int{0, 4}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			skipIfShort(t, tt.name != "down", "simulates two days")
@@ -76,7 +74,7 @@ func TestOutageLongerThanTombstoneTTL(t *testing.T) {
 			s.RunFor(20 * time.Minute)
 			for i := range s.Len() {
 				keys := slices.DeleteFunc(s.Keys(i), func(k string) bool {
-					return strings.HasPrefix(k, "node:") || tt.halves && strings.HasPrefix(k, "deleted")
+					return strings.HasPrefix(k, "node:")
 				})
 				slices.Sort(keys)
 				if !slices.Equal(keys, want) {

@@ -23,7 +23,7 @@ func boundedTombstone(o core.Origin, seq uint64, key string, stamp, keep, age in
 }
 
 func TestRetentionOfBoundedTombstones(t *testing.T) {
-	const ttl, grace, day, full = 30 * second, 10 * second, 24 * hour, 30 * 24 * hour
+	const ttl, grace, day, full = 30 * second, 10 * second, 24 * hour, core.MaxAge
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
 	session := func(w *world, ttl int64) { w.add(1, "k", "v", ttl); w.logOut(1, "k") }
 	removeUnseen := func(w *world) { w.command(1, core.Command{Op: core.OpDelete, Key: "k", Unseen: true}) }
@@ -35,7 +35,7 @@ func TestRetentionOfBoundedTombstones(t *testing.T) {
 		{"one session", func(w *world, _ *peer) { session(w, ttl) }, ttl + grace},
 		{"a short TTL", func(w *world, _ *peer) { session(w, second) }, 2 * second},
 		{"a TTL of three days", func(w *world, _ *peer) { session(w, 3*day) }, 3*day + grace},
-		{"a TTL of a year", func(w *world, _ *peer) { session(w, 365*day) }, full},
+		{"a TTL of a year", func(w *world, _ *peer) { session(w, 365*day) }, 365*day + grace},
 		{"three sessions", func(w *world, _ *peer) { session(w, ttl); session(w, ttl); session(w, ttl) }, ttl + grace},
 		{"after a longer session", func(w *world, _ *peer) { session(w, hour); session(w, ttl) }, hour + grace},
 		{"deleted twice", func(w *world, _ *peer) { session(w, ttl); removeUnseen(w) }, full},
@@ -119,6 +119,7 @@ func TestSessionsEvictNoLastingTombstone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(1, limit)
 			w.start(1)
+			w.run(ms) // no member has gone missing since the keys were written
 			for i := range 50 {
 				w.add(1, fmt.Sprint("user:", i), "blocked", 0)
 				w.remove(1, fmt.Sprint("user:", i))

@@ -15,6 +15,8 @@ type flood struct {
 	w    *world
 	send func(...part)
 	seq  uint64
+
+	isExposed bool // an absent node may need the tombstones
 }
 
 func newFlood(tb testing.TB, limits func(*core.Limits)) *flood {
@@ -32,7 +34,11 @@ func (f *flood) frame(n int, key func(seq uint64) string) (parts []part) {
 	o, from := core.Origin{Node: 100, Incarnation: 1}, f.seq
 	for range n {
 		f.seq++
-		parts = append(parts, tombstone(o, f.seq, key(f.seq), f.w.now+int64(f.seq), 24*hour))
+		if stamp := f.w.now + int64(f.seq); f.isExposed {
+			parts = append(parts, exposedTombstone(o, f.seq, key(f.seq), stamp))
+		} else {
+			parts = append(parts, tombstone(o, f.seq, key(f.seq), stamp, 24*hour))
+		}
 	}
 	f.w.now, f.w.steps = f.w.now+1000, 0
 	return append(parts, claim(o, from, f.seq))
@@ -44,9 +50,10 @@ func numbered(prefix string) func(uint64) string {
 
 // Dividing a large group takes several steps. The warning waits for the result, and the deadline says to continue.
 func TestEvictionTakesShortSteps(t *testing.T) {
-	const budget = 50_000
-	f := newFlood(t, func(l *core.Limits) { l.Tombstones = budget })
-	for f.seq < budget*8/10 {
+	const room = 50_000
+	f := newFlood(t, func(l *core.Limits) { l.Tombstones = room / 8 })
+	f.isExposed = true
+	for f.seq < room*8/10 {
 		f.send(f.frame(100, numbered("job:"))...)
 	}
 	c, steps := f.w.nodes[1].core, 0

@@ -125,8 +125,8 @@ func TestTTLDoesNotGrowAlongHops(t *testing.T) {
 	}
 }
 
-// An expired record is retained for TombstoneTTL, and a tombstone for 30 times as long. A record that replaced a
-// longer-lived entry is retained until that entry would have expired, up to the same limit.
+// An expired record is retained for TombstoneTTL, and a tombstone until it is evicted. A record that replaced a
+// longer-lived entry is retained until that entry would have expired.
 func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 	const maxTTL = 24 * hour
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
@@ -138,15 +138,15 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 		{"an own write expires", func(w *world, p *peer) { w.add(1, "k", "v", second) }, second + maxTTL},
 		{"another's write expires", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, second))) }, second + maxTTL},
 		{"it had expired before it came", func(w *world, p *peer) { p.send(frame(agedInfo(a, 1, "k", 2*second, hour))) }, 2*second - hour + maxTTL},
-		{"deleted", func(w *world, p *peer) { w.add(1, "k", "v", second); w.remove(1, "k") }, 30 * maxTTL},
+		{"deleted", func(w *world, p *peer) { w.add(1, "k", "v", second); w.remove(1, "k") }, core.MaxAge},
 		{"deleted, the write would have lived longer", func(w *world, p *peer) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.remove(1, "k")
-		}, 30 * maxTTL},
+		}, core.MaxAge},
 		{"deleted, the write would have lived forever", func(w *world, p *peer) {
 			w.add(1, "k", "v", 0)
 			w.remove(1, "k")
-		}, 30 * maxTTL},
+		}, core.MaxAge},
 		{"replaced by a shorter one", func(w *world, p *peer) {
 			w.add(1, "k", "v", 3*maxTTL)
 			w.add(1, "k", "w", second)
@@ -159,7 +159,7 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 		{"replaced by a shorter one, once forever", func(w *world, p *peer) {
 			w.add(1, "k", "v", 0)
 			w.add(1, "k", "w", second)
-		}, second + 30*maxTTL},
+		}, second + core.MaxAge},
 		{"another's is replaced by another's", func(w *world, p *peer) {
 			p.send(frame(info(a, 1, "k", "v", 1, 3*maxTTL)))
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
@@ -182,7 +182,7 @@ func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 			p.send(frame(info(b, 1, "k", "w", 2, second)))
 			p.send(wire.AppendStandin(nil, wire.Standin{Key: "k", NodeID: 20, Incarnation: 100, Seq: 1, Keep: 3 * maxTTL}))
 		}, second + maxTTL},
-		{"another's tombstone", func(w *world, p *peer) { p.send(frame(tombstone(a, 1, "k", 1, 2*maxTTL))) }, 30 * maxTTL},
+		{"another's tombstone", func(w *world, p *peer) { p.send(frame(tombstone(a, 1, "k", 1, 2*maxTTL))) }, core.MaxAge},
 	}
 	play := func(t *testing.T, play func(*world, *peer), want int64) {
 		w, p := nodeWithPeer(t, nil)
@@ -532,7 +532,7 @@ func TestOriginIsCollectedWhileItsEntryIsForwarded(t *testing.T) {
 func TestRestoredTombstoneKeepsItsAge(t *testing.T) {
 	w := newWorld(1, nil)
 	body := wire.Body{Stamp: wire.Stamp{Wall: epoch - 23*hour}, TTL: 24 * hour, State: wire.Tombstone}.With("k", "")
-	w.nodes[1].cfg.Stored = []*core.Record{(&core.Record{Born: w.now - (30*24-1)*hour, From: core.FromBase}).WithBody(body)}
+	w.nodes[1].cfg.Stored = []*core.Record{(&core.Record{Born: w.now - core.MaxAge + hour, From: core.FromBase}).WithBody(body)}
 	w.start(1)
 	w.run(hour / 2)
 	if w.nodes[1].core.Record("k") == nil {
@@ -662,26 +662,23 @@ func TestNodeWithLeafReturnsAfterLongPartition(t *testing.T) {
 	}
 }
 
-// A peer sends a value that is older than a two-day-old tombstone. A client of protocol version 1
-// sets no horizon, so its value may be an import and must take effect. A node would have given an
-// import a horizon, so its value is stale and must be rejected.
+// A peer sends a value that is older than a two-day-old tombstone, which must reject it. A client of protocol version 1 is not
+// told of such a tombstone, so the node must publish it again.
 func TestOldValueAgainstAgedTombstone(t *testing.T) {
-	if testing.Short() {
-		t.Skip("simulates 49 hours, twice")
-	}
-	for version, wantLive := range map[uint32]bool{1: true, 2: false} {
+	for version, wantRepublished := range map[uint32]bool{1: true, 2: false} {
 		w := newWorld(1, nil)
 		w.start(1)
 		w.add(1, "k", "v", 0)
-		w.run(hour)
+		w.jump(hour)
 		w.remove(1, "k")
-		w.run(48 * hour)
+		w.jump(48 * hour)
+		seq := w.nodes[1].core.Record("k").Seq
 		p := w.dialIn(t, 10, 1)
 		p.hello(wire.Hello{MinVersion: 1, MaxVersion: version, ClusterID: "test", Reason: wire.Chord})
 		o := core.Origin{Node: 30, Incarnation: 100}
 		p.send(frame(info(o, 1, "k", "backup", second, 0), claim(o, 0, 1)))
-		if rec := w.nodes[1].core.Record("k"); (live(rec) != nil) != wantLive {
-			t.Errorf("after the value of a peer of version %d, the node holds %s; want it live: %t", version, show(rec), wantLive)
+		if rec := w.nodes[1].core.Record("k"); live(rec) != nil || (rec.Seq != seq) != wantRepublished {
+			t.Errorf("after the value of a peer of version %d, the node holds %s; want a tombstone that is new: %t", version, show(rec), wantRepublished)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func TestDeletionRemovesImportFromClockThatIsAhead(t *testing.T) {
 	w.setApart(1, 2, true)
 	w.nodes[2].skew = 48 * hour
 	w.run(second)
-	w.command(2, core.Command{Op: core.OpAdd, Key: "k", Value: "imported", Stamp: wire.Stamp{Wall: epoch - hour}})
+	w.command(2, core.Command{Op: core.OpAdd, Key: "k", Value: "imported", Stamp: wire.Stamp{Wall: epoch - hour}, Undeletes: true})
 	w.setApart(1, 2, false)
 	w.run(20 * second)
 	if r := w.record(1); w.holds(1) != "imported" || r.IgnoresDeletionsTo() <= epoch+w.now {

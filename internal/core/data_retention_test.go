@@ -90,27 +90,43 @@ func TestEvictionIsFairAmongPrefixes(t *testing.T) {
 				t.Errorf("seed %d: prefix %d has %d tombstones, want about %d", seed, prefix, got, shares[prefix])
 			}
 		}
-		w.jump(31 * 24 * hour)
-		if c := w.nodes[1].core; c.Tombstones() > 0 || c.TombstoneUse().Prefix != "" {
-			t.Errorf("seed %d: after the retention period, the node has %d tombstones, and %+v", seed, c.Tombstones(), c.TombstoneUse())
+		w.jump(400 * 24 * hour)
+		if c := w.nodes[1].core; c.Tombstones() != budget || c.TombstoneUse().Prefix != "" {
+			t.Errorf("seed %d: after a year, the node has %d tombstones, and %+v; want %d and no busy prefix", seed, c.Tombstones(), c.TombstoneUse(), budget)
 		}
 	}
 }
 
-// After an eviction, only an entry with the evicted prefix is a sign that a deleted key has returned.
+// After an eviction, only an entry with the evicted prefix is a sign that a deleted key has returned. If the tombstones were not
+// exposed, the entry must also have been spread before.
 func TestReturnAfterEvictionIsReported(t *testing.T) {
-	for key, want := range map[string]int{"job:1": 1, "flag:1": 0} {
-		w := newWorld(1, func(c *core.Config) { c.Limits.Tombstones = 100 })
+	for _, tt := range []struct {
+		key                  string
+		isExposed, isAdopted bool
+		want                 int
+	}{
+		{key: "job:1", isExposed: true, want: 1},
+		{key: "flag:1", isExposed: true},
+		{key: "job:1"},
+		{key: "job:1", isAdopted: true, want: 1},
+	} {
+		w := newWorld(1, func(c *core.Config) { c.Limits.Tombstones = 20 })
 		w.start(1)
-		w.jump(hour)
-		for i := range 200 {
-			churn(w, fmt.Sprint("job:", i))
+		w.jump(2 * hour)
+		if tt.isExposed {
+			churnExposed(w, "job:", 200)
+		} else {
+			for i := range 200 {
+				churn(w, fmt.Sprint("job:", i))
+			}
+			w.jump(hour)
 		}
-		w.jump(hour)
 		p := w.admitted(t, 10, 1, wire.Chord)
-		p.send(frame(agedInfo(core.Origin{Node: 20, Incarnation: 1}, 1, key, 0, 2*hour)))
-		if got := w.countEvents(1, core.RetentionExceeded); got != want {
-			t.Errorf("an old entry %s causes %d reports, want %d", key, got, want)
+		in := infoForKey(core.Origin{Node: 20, Incarnation: 1}, 1, "v", 0, 0, 2*hour)
+		in.Adopted = tt.isAdopted
+		p.send(frame(anyInfo(tt.key, in)))
+		if got := w.countEvents(1, core.RetentionExceeded); got != tt.want {
+			t.Errorf("%+v: an old entry causes %d reports", tt, got)
 		}
 	}
 }

@@ -12,6 +12,12 @@ func putAt(wall int64) core.Command {
 	return core.Command{Op: core.OpAdd, Key: "k", Value: "v", Stamp: wire.Stamp{Wall: wall}}
 }
 
+func undeleteAt(wall int64) core.Command {
+	cmd := putAt(wall)
+	cmd.Undeletes = true
+	return cmd
+}
+
 func deleteAt(wall int64) core.Command {
 	return core.Command{Op: core.OpDelete, Key: "k", Stamp: wire.Stamp{Wall: wall, Logical: 1}}
 }
@@ -44,7 +50,8 @@ func TestRepeatedVersionIsFree(t *testing.T) {
 	}
 }
 
-// A versioned deletion blocks older versions for TombstoneTTL on every node, whatever dead record the key already has.
+// A versioned deletion blocks older versions on every node, whatever dead record the key already has. Only a write that restores
+// the key on purpose overrides it, and only after TombstoneTTL.
 func TestVersionedDeletionBlocksImport(t *testing.T) {
 	const version = epoch + second
 	for name, before := range map[string]func(*world){
@@ -65,19 +72,36 @@ func TestVersionedDeletionBlocksImport(t *testing.T) {
 				w.command(1, deleteAt(version))
 				w.run(23 * hour)
 				for i := 1; i <= 2; i++ {
-					w.command(i, putAt(version))
+					w.command(i, undeleteAt(version))
 					if r := w.nodes[i].core.Record("k"); live(r) != nil {
 						t.Errorf("23 hours after the deletion, node %d holds %s", i, show(r))
 					}
 				}
 				w.run(2 * hour)
 				w.command(2, putAt(version))
+				if r := w.nodes[2].core.Record("k"); live(r) != nil {
+					t.Errorf("after a versioned write 25 hours after the deletion, the node holds %s", show(r))
+				}
+				w.command(2, undeleteAt(version))
 				w.run(second)
 				if r := w.nodes[1].core.Record("k"); live(r) == nil {
 					t.Errorf("after an import 25 hours after the deletion, the other node holds %s, want the value", show(r))
 				}
 			})
 		}
+	}
+}
+
+// The version comes from a clock that is slightly ahead, so the deletion is made before it.
+func TestVersionFromFastClockStaysDeleted(t *testing.T) {
+	w := newWorld(1, nil)
+	w.start(1)
+	w.command(1, putAt(epoch+hour))
+	w.remove(1, "k")
+	w.jump(48 * hour)
+	w.command(1, putAt(epoch+hour))
+	if r := w.nodes[1].core.Record("k"); live(r) != nil {
+		t.Errorf("after the same write, the node holds %s, want a tombstone", show(r))
 	}
 }
 
@@ -121,7 +145,7 @@ func TestVersionedDeletionBeforeCatchingUp(t *testing.T) {
 		w.command(1, deleteAt(epoch))
 		w.run(23 * hour)
 		for i := 1; i <= 3; i++ {
-			w.command(i, putAt(epoch))
+			w.command(i, undeleteAt(epoch))
 			if r := w.nodes[i].core.Record("k"); live(r) != nil {
 				t.Errorf("behind %s, node %d holds %s 23 hours after the deletion", name, i, show(r))
 			}

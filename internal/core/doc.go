@@ -30,7 +30,7 @@
 //
 //   - An entry (info) is a key, a value and a TTL. A record is an entry as the store holds it. A deleted entry
 //     leaves a tombstone, and an expired one a record without the value. Both keep older writes from returning,
-//     except for a versioned write that is made more than TombstoneTTL later (rule G5).
+//     except for a write that restores the key on purpose (rule G5).
 //   - An origin is one incarnation of a node. It gives its writes consecutive sequence numbers.
 //   - A node's high-water mark (mark, Covered) for an origin is the sequence number up to which it has every
 //     write, or a newer write of the same key. A record above the mark is out of order (uncovered).

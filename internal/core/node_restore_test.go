@@ -234,17 +234,26 @@ func TestStoredTombstonesIgnoreEntryLimit(t *testing.T) {
 // exactly full, and must not hold twice as many deletions after each restart.
 func TestOnlyExcessOfStoredDeletionsExtendsBudget(t *testing.T) {
 	const budget = 4
-	for _, tt := range []struct{ stored, want int }{
+	for _, tt := range []struct {
+		stored, want int
+		isExposed    bool
+	}{
 		{stored: budget, want: budget},
 		{stored: budget + 1, want: budget + 2},
+		{stored: 8 * budget, want: 8 * budget, isExposed: true},
+		{stored: 8*budget + 1, want: 8*budget + 2, isExposed: true},
 	} {
 		w := newWorld(1, func(cfg *core.Config) { cfg.Limits.Tombstones = budget })
 		for i := range tt.stored {
-			body := wire.Body{Stamp: wire.Stamp{Wall: epoch}, State: wire.Tombstone, TTL: 24 * hour}.With(fmt.Sprint("gone", i), "")
-			w.nodes[1].cfg.Stored = append(w.nodes[1].cfg.Stored, (&core.Record{From: core.FromBase, Born: 1}).WithBody(body))
+			body := wire.Body{Stamp: wire.Stamp{Wall: epoch}, State: wire.Tombstone, TTL: 24 * hour, Exposed: tt.isExposed}.With(fmt.Sprint("gone", i), "")
+			w.nodes[1].cfg.Stored = append(w.nodes[1].cfg.Stored, (&core.Record{From: core.FromBase, Born: -hour}).WithBody(body))
 		}
 		w.start(1)
+		w.run(ms)
 		w.add(1, "new", "v", 0)
+		if tt.isExposed {
+			depart(w, 7)
+		}
 		w.remove(1, "new")
 		w.run(60 * second)
 		c, got := w.nodes[1].core, 0

@@ -85,7 +85,7 @@ func TestBaseMatchesFullSync(t *testing.T) {
 	}
 	for range 2 { // before and after copying the base
 		for _, key := range told.Keys() {
-			got, want := c.Record(key).Clone(), told.Record(key).Clone()
+			got, want := unexposed(c.Record(key)), unexposed(told.Record(key))
 			if got.From != core.FromBase || want.From != 1 {
 				t.Errorf("%q has From %d after a full sync and %d from the base, want 1 and FromBase", key, want.From, got.From)
 			}
@@ -565,4 +565,11 @@ func TestLazyBaseCopyMatchesEagerCopy(t *testing.T) {
 	if untouched == 0 {
 		t.Error("no core has left anything untouched: nothing was tested")
 	}
+}
+
+// unexposed returns a copy of r without the mark of an exposed record, which depends on what its node has witnessed.
+func unexposed(r *core.Record) *core.Record {
+	body := r.Body()
+	body.Exposed = false
+	return r.WithBody(body)
 }

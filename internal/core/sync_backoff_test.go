@@ -21,7 +21,8 @@ func withLargeImport() *busyWorld {
 	w.nodes[1].seeds = []wire.Addr{addrOf(2)}
 	w.command(2, core.Command{Op: core.OpDelete, Key: theKey, Unseen: true})
 	w.run(250 * second)
-	w.command(1, core.Command{Op: core.OpAdd, Key: theKey, Value: strings.Repeat("x", 2*smallValue), Stamp: wire.Stamp{Wall: backupVersion}})
+	large := strings.Repeat("x", 2*smallValue)
+	w.command(1, core.Command{Op: core.OpAdd, Key: theKey, Value: large, Stamp: wire.Stamp{Wall: backupVersion}, Undeletes: true})
 	return w
 }
 

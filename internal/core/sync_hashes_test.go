@@ -36,10 +36,15 @@ func TestRepairBesideWrites(t *testing.T) {
 					w.setApart(1, 3, true)
 					w.setApart(2, 3, true)
 					w.remove(1, key)
-					for k := range 30 {
-						w.run(second)
-						w.command(1, core.Command{Op: core.OpDelete, Key: fmt.Sprint("k:", k), Unseen: true})
+					w.run(20 * second)
+					for k := range 100 { // more than fit in the room for exposed tombstones
+						w.add(1, fmt.Sprint("k:", k), "v", 0)
 					}
+					depart(w.world, 9)
+					for k := range 100 {
+						w.remove(1, fmt.Sprint("k:", k))
+					}
+					w.run(70 * second)
 					w.run(20 * second)
 
 					w.load, w.delay = l, delay*ms

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/internal/core/due"
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -61,8 +62,8 @@ func TestHorizonInAnyOrder(t *testing.T) {
 	}
 }
 
-// TestExtendedKeepIsPersisted delivers an older tombstone after a short-lived value, whose Keep is long but ends before the
-// tombstone's retention does. If the change counted as redundant, a restart would undo the extension.
+// TestExtendedKeepIsPersisted delivers an older tombstone after a short-lived value, whose Keep is long but finite, unlike the
+// tombstone's retention. If the change counted as redundant, a restart would undo the extension.
 func TestExtendedKeepIsPersisted(t *testing.T) {
 	n := newNode()
 	deliver := func(b wire.Body) store.Change {
@@ -74,7 +75,7 @@ func TestExtendedKeepIsPersisted(t *testing.T) {
 	deliver(wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: 20}, TTL: 10, Keep: 3 * maxTTL}.With("k", "v"))
 
 	change := deliver(wire.Body{Node: 2, Seq: 1, Stamp: wire.Stamp{Wall: 10}, State: wire.Tombstone}.With("k", ""))
-	if got, want := change.Record.Keep(), store.Retention(maxTTL); got != want || change.Redundant {
+	if got, want := change.Record.Keep(), int64(due.Never); got != want || change.Redundant {
 		t.Errorf("Keep is %d and Redundant is %t, want %d and false", got, change.Redundant, want)
 	}
 }

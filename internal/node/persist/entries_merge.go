@@ -110,7 +110,7 @@ func (b *batch) corrections(own map[string]*core.Record, intact []*core.Record, 
 			// retained hides the value from the next start, and does nothing else.
 			body := wire.Body{Node: 1, Seq: 1, Stamp: rec.Stamp(), State: wire.Tombstone}
 			own[key] = core.NewRecord(body.With(key, ""))
-			own[key].Born = now.Mono - core.Retention(b.s.cfg.Timers.TombstoneTTL)
+			own[key].Born = now.Mono - core.MaxAge
 		}
 	}
 	return sortedByKey(own)

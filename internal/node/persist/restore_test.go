@@ -123,8 +123,7 @@ func TestRestoredAnnouncements(t *testing.T) {
 }
 
 func TestProblemsAtStart(t *testing.T) {
-	const loaded, reappear = "loaded persisted entries", "deleted entries may reappear"
-	retention := core.Retention(int64(tombstoneTTL))
+	const loaded = "loaded persisted entries"
 	downFor := func(d int64, record string) func(*host) {
 		return func(h *host) {
 			h.seed(record)
@@ -138,9 +137,7 @@ func TestProblemsAtStart(t *testing.T) {
 		errors, rewrites int
 	}{
 		{name: "empty store", before: func(*host) {}},
-		{name: "down for the retention", before: downFor(retention, "k=1"), log: []string{loaded}},
-		{name: "down for longer", before: downFor(retention+1e9, "k=1"), log: []string{loaded, reappear}},
-		{name: "down for longer without live entries", before: downFor(retention+1e9, "k deleted"), log: []string{loaded}},
+		{name: "down for a year", before: downFor(365*24*3600e9, "k=1"), log: []string{loaded}},
 		{name: "written before the clock was set", log: []string{loaded}, before: func(h *host) {
 			h.skew.Store(1e9 - time.Now().UnixNano())
 			h.seed("k=1")
@@ -167,7 +164,6 @@ func TestProblemsAtStart(t *testing.T) {
 				for _, text := range tt.log {
 					h.want("lines with "+text, strings.Count(log, text), 1)
 				}
-				h.want("RetentionExceeded", h.cfg.RetentionExceeded.Load(), strings.Count(log, reappear))
 				h.want("Errors", h.cfg.Errors.Load(), tt.errors)
 				h.want("rewrites", h.rewrites, tt.rewrites)
 			})

@@ -1,0 +1,55 @@
+package core
+
+import (
+	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// exposure tells the store when a member goes missing, so that the store keeps the tombstones which that member will need if it
+// returns (rule G14). See exposed.go in package store.
+type exposure struct {
+	*env
+	scanAt int64 // the earliest monotonic time of the next scan
+	marked int   // number of keys marked in the current batch of inputs
+}
+
+// changed notes a departure if ch adds a suspicion or ends a descriptor. The end of a descriptor counts even if this node has
+// never had the descriptor, because the node may have been joining or cut off when the member left.
+func (x *exposure) changed(ch Change) {
+	isDeparture := false
+	switch key := ch.Record.Key(); {
+	case ch.Record.State != wire.Live:
+		isDeparture = syskeys.IsDescriptor(key)
+	case ch.Kind == store.Added:
+		_, _, isDeparture = syskeys.ParseSuspicion(key)
+	}
+	if isDeparture {
+		x.store.NoteDeparture(x.now.Mono)
+	}
+}
+
+// due marks the deletions that a member may have missed before its absence was noticed. One scan serves all departures since the
+// previous scan, so a mass failure costs one scan per ping interval.
+func (x *exposure) due() {
+	if x.store.HasDeparture() && x.now.Mono >= x.scanAt && !x.store.HasUnmarked() {
+		x.scanAt = x.now.Mono + x.cfg.Timers.Ping
+		x.store.FindExposed()
+	}
+	for ; x.store.HasUnmarked() && x.marked < maxMarkedPerBatch; x.marked++ {
+		if rec := x.store.MarkExposed(); rec != nil && x.cfg.ReportDead {
+			x.out.Changes = append(x.out.Changes, Change{Kind: store.AddedDead, Record: rec}) // the driver persists the mark
+		}
+	}
+}
+
+// next returns the monotonic time at which exposure.due must run next.
+func (x *exposure) next() int64 {
+	switch {
+	case x.store.HasUnmarked():
+		return x.now.Mono
+	case x.store.HasDeparture():
+		return x.scanAt
+	}
+	return never
+}
