@@ -115,7 +115,7 @@ func TestCheckVerdict(t *testing.T) {
 		{args: "--listen=" + hosts[0] + ":7946 --metrics=" + hosts[1] + ":7946", want: twoHosts},
 		{args: "--listen=127.0.0.1:0 --metrics=127.0.0.1:0", want: well},
 		{args: "--store=" + dir + "/store --keep=config:", want: well},
-		{args: "--store=" + dir + "/store", want: warned},
+		{args: "--store=" + dir + "/store", want: well},
 		{args: "--api=0.0.0.0:8000", want: warned},
 		{args: "--api=0.0.0.0:8000 --log-level=error", want: warned},
 		{args: "--metrics=127.0.0.1:7946", want: "--listen and --metrics" + twice},

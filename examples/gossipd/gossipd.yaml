@@ -20,9 +20,9 @@ seeds:
   # - file=/etc/gossipd.seeds
 
 store: /var/lib/gossipd   # a directory used only by this node
-keep: ["config:"]         # prefixes of the keys to persist
+keep: ["config:"]         # persist only the keys with these prefixes
 
-# Deletions are retained for 30 times tombstone-ttl. Use the same values on all nodes.
+# Deletions are retained until they exceed max-tombstones. Use the same values on all nodes.
 # tombstone-ttl: 1d
 # max-tombstones: 131072
 # protect-deletions: ["blocked:"]

@@ -111,7 +111,7 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Change"}}}
         "409":
           $ref: "#/components/responses/Failure"
-          description: The key was recently deleted or has expired.
+          description: The key has been deleted or has expired.
         "413":
           $ref: "#/components/responses/Failure"
           description: The value exceeds --max-value.

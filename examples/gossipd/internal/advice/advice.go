@@ -50,14 +50,12 @@ var phrases = []string{
 	"--advertise, or set --dial-only if the node cannot accept connections",
 	"Config.DialOnly (for gossipd, --dial-only)", "--dial-only",
 	"Config.MaxDialOnlyPeers (for gossipd, --max-dial-only-peers)", "--max-dial-only-peers",
-	"Config.ProtectDeletions (for gossipd, --protect-deletions)", "--protect-deletions",
 	"ClusterID (--cluster in gossipd)", "--cluster",
 	"--trusted-origins for gossipd, or inspect.Options.TrustedOrigins", "--trusted-origins",
 
 	// Settings.
 	"Admission.Names", "--tls-names",
 	"AllowPlaintext", "--allow-plaintext",
-	"Config.ProtectDeletions", "--protect-deletions",
 	"Limits.Bytes", "--max-bytes",
 	"Limits.Infos", "--max-keys",
 	"Limits.Tombstones", "--max-tombstones",

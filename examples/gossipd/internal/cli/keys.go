@@ -138,10 +138,9 @@ is used literally, with a warning. Put -- before a value that starts with a dash
 
 Use --default to set default values from scripts. It never replaces a regular value, even one that has not
 reached this node yet. ("gossipd get KEY || gossipd put KEY VALUE" is not safe: on a node that has just started,
-it can overwrite the value on all nodes.) If the key was deleted or expired within --tombstone-ttl (one day by
-default), --default fails, and only a plain put can set the key. After that period, --default works again,
-but a node that has been absent since before the deletion can then bring the deleted value back. A default in
-the script that reads the key has no such risk.
+it can overwrite the value on all nodes.) If the key has been deleted, --default fails, and only a plain put
+can set the key. The same holds for --tombstone-ttl (one day by default) after the key has expired, and for good
+if the value that expired had replaced a permanent one.
 
 Use --repair if a key has a timestamp in the future by mistake, so that imports skip it. A plain put changes the
 value but keeps that timestamp. --repair deletes such a key, waits until all members have the deletion, and
@@ -151,7 +150,7 @@ and says whether the key is unchanged, deleted or repaired. It does not wait for
 bring the timestamp back when they return.
 
 Without --stored, the command returns as soon as this node has the value in memory. Other nodes receive it
-shortly afterward. Keys that match --keep are written to disk within two seconds. If all nodes crash before
+shortly afterward. With --store, keys are written to disk within two seconds. If all nodes crash before
 then, the value is lost.
 
 --replicas waits until that many directly connected peers have the value in memory, so that it survives the loss
@@ -302,6 +301,6 @@ func (f *ackFlags) add(cmd *cobra.Command) {
 	cmd.Flags().Var(&f.replicas, "replicas", "wait until this `number` of connected peers have the change in memory")
 	cmd.Flags().Var((*config.Duration)(&f.timeout), "timeout", "how long to wait for --replicas (default 10s)")
 	cmd.Flags().Var((*config.Duration)(&f.stored), "stored",
-		"wait up to `timeout` until this node has the change on disk; the key must match --keep")
+		"wait up to `timeout` until this node has the change on disk; needs --store, and the key must match any --keep")
 	cmd.Flags().Lookup("stored").NoOptDefVal = api.DefaultTimeout.String()
 }

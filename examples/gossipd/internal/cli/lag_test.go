@@ -83,7 +83,7 @@ func TestStatusOfDeletions(t *testing.T) {
 	for status, want := range map[string]string{
 		`{"busy_prefix":"job:","retention_seconds":2592000}`: "tombstones running out of room; those with the prefix job: are evicted first",
 		`{"busy_prefix":"a\n","retention_seconds":60}`:       `the prefix "a\n" are`,
-		`{"retention_seconds":5400}`:                         "retention 1h30m0s: a node that is out of contact for longer",
+		`{"retention_seconds":5400}`:                         "retention 1h30m0s: a node or a disk that has been absent for longer",
 		`{"retention_seconds":0}`:                            "retention 0s:",
 		`{"versions_blocked":2}`:                             "blocked writes 2 lost to a timestamp in the future",
 	} {

@@ -162,12 +162,11 @@ func printStatus(w io.Writer, s api.Status) {
 	}
 	if s.BusyPrefix != "" {
 		rows = append(rows, []string{"tombstones", "running out of room; those with the prefix " + api.Printable(s.BusyPrefix) +
-			" are evicted first: give such keys a --ttl instead of deleting them, or raise --max-tombstones or --max-bytes; " +
-			"list the keys that must stay deleted in --protect-deletions"})
+			" are evicted first: give such keys a --ttl instead of deleting them, or raise --max-tombstones or --max-bytes"})
 	}
 	if s.RetentionSeconds != nil {
 		retention := roundDuration(time.Duration(*s.RetentionSeconds * float64(time.Second)))
-		rows = append(rows, []string{"retention", retention.String() + ": a node that is out of contact for longer can bring deleted keys back"})
+		rows = append(rows, []string{"retention", retention.String() + ": a node or a disk that has been absent for longer can bring deleted keys back"})
 	}
 	if s.WithdrawalRetentionSeconds != nil {
 		retention := roundDuration(time.Duration(*s.WithdrawalRetentionSeconds * float64(time.Second)))

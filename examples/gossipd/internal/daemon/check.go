@@ -78,9 +78,6 @@ func (d *Daemon) check(apiAddr string, out, logs io.Writer) error {
 	if err := transport.CheckTLS(security); err != nil {
 		d.log.Warn(config.CertificateWarning, "err", err)
 	}
-	if d.Store != "" && len(cfg.KeepInfos) == 1 { // the only prefix is the one for bans, which gossipd always adds
-		d.log.Warn("no keys are persisted, so restarting all nodes loses them; select keys with --keep", "store", d.Store)
-	}
 	if d.DialOnly && len(cfg.Resolvers) == 0 {
 		d.log.Warn("a --dial-only node cannot join without --seeds")
 	}

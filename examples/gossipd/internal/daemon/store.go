@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -61,7 +62,7 @@ const storeFactor = 3
 // warnSmallVolume logs a warning if the entries that cfg allows could fill the file system of the store. The argument
 // volume is its size in bytes, or 0 if that is unknown.
 func (d *Daemon) warnSmallVolume(cfg gossip.Config, volume int64) {
-	keepsKeys := len(cfg.KeepInfos) > 1 // gossipd always adds the prefix for bans
+	keepsKeys := !slices.Equal(cfg.KeepInfos, []string{"-"})
 	limit := cmp.Or(cfg.Limits.Bytes, config.DefaultMaxBytes)
 	if keepsKeys && volume > 0 && volume < storeFactor*limit {
 		d.log.Warn("the volume of --store can fill up before the node refuses writes; enlarge it, or lower --max-bytes",

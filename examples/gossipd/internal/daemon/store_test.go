@@ -11,7 +11,7 @@ import (
 )
 
 func TestSmallVolume(t *testing.T) {
-	bans, keys := []string{"barred:"}, []string{"config:", "barred:"}
+	none, keys := []string{"-"}, []string{"config:"}
 	for _, c := range []struct {
 		keep          []string
 		limit, volume int64
@@ -21,7 +21,8 @@ func TestSmallVolume(t *testing.T) {
 		{keys, 0, 1 << 30, true},
 		{keys, 51 << 20, 256 << 20, false},
 		{keys, 51 << 20, 0, false},
-		{bans, 51 << 20, 100 << 20, false},
+		{none, 51 << 20, 100 << 20, false},
+		{nil, 51 << 20, 100 << 20, true},
 		{keys, 1 << 50, volumeSize(filepath.Join(t.TempDir(), "new")), runtime.GOOS == "linux"},
 	} {
 		var log strings.Builder

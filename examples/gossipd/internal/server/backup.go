@@ -170,6 +170,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	tombstoneTTL := cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL)
 	// revived maps each key that this import has undeleted to the timestamp of the line that restored it.
 	revived := make(map[string]time.Time)
+	var deleted deletedEntries
 	var bad []error
 	var readErr error
 	number, infos, invalid, truncated := 0, 0, 0, true
@@ -198,12 +199,9 @@ func (s *Server) restore(r *http.Request) (any, error) {
 				if revives {
 					revived[line.Key] = line.Written.Time
 				}
-				written := done.Written
-				err = s.restoreOne(r.Context(), line, overwrite || revives, &done)
 				isOld := !line.Written.IsZero() && time.Since(line.Written.Time) > tombstoneTTL
-				if missing != nil && isOld && !isEmpty && !overwrite && !revives && done.Written > written {
-					done.Forgotten++
-				}
+				isForgotten := missing != nil && isOld && !isEmpty && !overwrite && !revives
+				err = s.restoreOne(r.Context(), line, overwrite || revives, isForgotten, &deleted, &done)
 			}
 			infos++
 		case err != nil:
@@ -218,8 +216,12 @@ func (s *Server) restore(r *http.Request) (any, error) {
 			bad = append(bad, fmt.Errorf("line %d: %w", number, err))
 		}
 	}
+	isAborted := len(bad) == maxBadLines
+	if err := s.restoreDeleted(r.Context(), &deleted, &done); err != nil {
+		bad = append(bad, err)
+	}
 	switch {
-	case len(bad) == maxBadLines:
+	case isAborted:
 		bad = append(bad, errors.New("too many errors: the remaining lines were not read"))
 	case readErr != io.EOF:
 		bad = append(bad, fmt.Errorf("line %d: %w", number, readErr))
@@ -254,8 +256,8 @@ func openBackup(body io.Reader) (*bufio.Reader, error) {
 
 // restoreOne writes one backup entry and increments the counter in "done" that matches the outcome. If isNew is
 // true, the entry is written with the current time. Otherwise it keeps its original timestamp, so that it cannot
-// replace a newer value.
-func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, done *api.Imported) error {
+// replace a newer value. An entry that loses to a deletion goes to later, and is counted by restoreDeleted.
+func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew, isForgotten bool, later *deletedEntries, done *api.Imported) error {
 	now := time.Now()
 	if !line.Expires.IsZero() && !line.Expires.After(now) {
 		done.Expired++
@@ -290,21 +292,52 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 		done.Written++
 		return nil
 	}
-	switch e, err := s.Node.Explain(line.Key); {
-	case err != nil:
-		done.Deleted++
-	case !e.Info.Stamp.Equal(line.Written.Time) || !bytes.Equal(e.Info.Value, value):
-		done.Newer++
-	default:
-		done.Written++
-		return nil
-	}
+	outcome := s.outcomeOf(line.Key, info)
 	// No read returns the timestamp of a tombstone, so only the counter tells why the entry was skipped. If another
 	// request is blocked at the same moment, the entry may be counted by mistake.
-	if s.Node.Stats().VersionsBlocked > blocked {
+	isBlocked := s.Node.Stats().VersionsBlocked > blocked
+	switch {
+	case outcome == entryWritten:
+		countWritten(done, isForgotten)
+		return nil
+	case outcome == entrySuperseded:
+		done.Newer++
+	case isBlocked: // a repair would also replace the timestamp in the future, which only "put --repair" may do
+		done.Deleted++
+	case later.add(deletedEntry{line.Key, info, isForgotten}):
+		return s.restoreDeleted(ctx, later, done)
+	}
+	if isBlocked {
 		done.Blocked++
 	}
 	return nil
+}
+
+// An entryOutcome is what has become of an entry of a backup.
+type entryOutcome int
+
+const (
+	entryWritten entryOutcome = iota
+	entrySuperseded
+	entryDeleted
+)
+
+// outcomeOf compares what the node has under key with info, which has just been written.
+func (s *Server) outcomeOf(key string, info gossip.Info) entryOutcome {
+	switch e, err := s.Node.Explain(key); {
+	case err != nil:
+		return entryDeleted
+	case !e.Info.Stamp.Equal(info.Stamp) || !bytes.Equal(e.Info.Value, info.Value):
+		return entrySuperseded
+	}
+	return entryWritten
+}
+
+func countWritten(done *api.Imported, isForgotten bool) {
+	done.Written++
+	if isForgotten {
+		done.Forgotten++
+	}
 }
 
 // A backupLine is one line of a backup: either an entry, or the trailer, in which only Infos is set.

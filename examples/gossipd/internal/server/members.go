@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -146,7 +147,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 	shown.Usage = s.usage(st)
 	shown.Sessions, shown.SessionUsers = s.rooms.Count()
 	shown.BusyPrefix, shown.VersionsBlocked = st.BusyPrefix, s.Node.Stats().VersionsBlocked
-	if st.BusyPrefix != "" || st.Retention < s.fullRetention {
+	if st.Retention < math.MaxInt64 {
 		shown.RetentionSeconds = new(st.Retention.Seconds())
 	}
 	if st.WithdrawalRetention < s.fullWithdrawalRetention {

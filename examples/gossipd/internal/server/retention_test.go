@@ -1,22 +1,26 @@
 package server
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestRetention checks that the status has the retention only while a prefix is busy or the retention is shortened.
+// TestRetention checks that the status has the retention only if evictions limit it.
 func TestRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) {
-			s.Config.Limits.Tombstones, s.Config.Timers.TombstoneTTL = 100, time.Minute
+			s.Config.Limits.Tombstones, s.Config.Timers.TombstoneTTL = 12, time.Minute
 		})
 		check := func(prefix string, seconds float64) { // -1 seconds means that the field is absent
 			t.Helper()
@@ -36,14 +40,15 @@ func TestRetention(t *testing.T) {
 		}
 		deleteJobs := func(from, to int) {
 			for i := from; i < to; i++ {
-				if err := d.Node.Delete(t.Context(), fmt.Sprint("job:", i), nil); err != nil {
+				key, old := fmt.Sprint("job:", i), &gossip.WriteOptions{Version: time.Unix(1, 0)} // an absent node may hold the key
+				if err := errors.Join(d.Node.Put(t.Context(), key, nil, old), d.Node.Delete(t.Context(), key, nil)); err != nil {
 					t.Fatal(err)
 				}
 			}
 		}
 		check("", -1)
 		deleteJobs(0, 90)
-		check("job:", 1800)
+		check("job:", -1)
 		deleteJobs(90, 110)
 		check("job:", 120)
 		for i := range 110 {
@@ -52,7 +57,44 @@ func TestRetention(t *testing.T) {
 			}
 		}
 		check("", 180)
-		time.Sleep(30 * time.Minute)
-		check("", -1)
+	})
+}
+
+// An import restores a key that was deleted more than --tombstone-ttl ago, although an ordinary versioned write does not.
+func TestImportRestoresOldDeletions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		configure := func(s *Server) { s.Config.Timers.TombstoneTTL = time.Minute }
+		d, peer := startDaemon(t, network, "a", configure), startDaemon(t, network, "b", configure)
+		const old = maxDeletedEntries + 10
+		var backup strings.Builder
+		written := time.Now()
+		time.Sleep(10 * time.Second)
+		for i := range old + 1 {
+			if i == old {
+				time.Sleep(2 * time.Minute)
+			}
+			key := fmt.Sprint("flag:", i)
+			fmt.Fprintf(&backup, `{"key":%q,"text":"on","written":%q}`+"\n", key, written.Format(time.RFC3339))
+			if err := d.Node.Delete(t.Context(), key, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		w := httptest.NewRecorder()
+		d.handler().ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/backup", strings.NewReader(backup.String())))
+		var done api.Imported
+		if err := json.Unmarshal(w.Body.Bytes(), &done); err != nil || done.Written != old || done.Deleted != 1 {
+			t.Fatalf("the import returns %s, want %d keys written, and 1 that stays deleted", w.Body, old)
+		}
+		time.Sleep(time.Second)
+		restored := 0
+		for _, info := range peer.Node.Infos("flag:") {
+			if info.Stamp.Equal(written) {
+				restored++
+			}
+		}
+		if restored != old {
+			t.Errorf("the peer has %d keys with their original time, want %d", restored, old)
+		}
 	})
 }

@@ -22,11 +22,11 @@ import (
 
 var (
 	errNotPersisted = errors.New("this node does not persist the key: nothing was written. " +
-		"Start the node with --store and --keep, or omit --stored")
+		"Start the node with --store, and with no --keep or one that covers the key, or omit --stored")
 	errNotStored     = errors.New("the write was accepted but is not on disk yet: if this continues, check the daemon's log")
 	errNotReplicated = errors.New("the write was not confirmed as requested, but has not been undone: " +
 		"check the links in \"gossipd status\"")
-	errDeleted = errors.New("the key was recently deleted or has expired, so a default cannot set it: " +
+	errDeleted = errors.New("the key has been deleted or has expired, so a default cannot set it: " +
 		"write it without --default")
 	errDefaultTTL = errors.New("a default value cannot expire: omit the TTL")
 )
@@ -113,8 +113,14 @@ func (s *Server) write(change func(r *http.Request, key string, want acks) error
 	}))
 }
 
-// persists reports whether key matches one of the --keep prefixes, in which "*" stands for any text.
+// persists reports whether the node has a store, and key matches any --keep prefixes, in which "*" stands for any text.
 func (s *Server) persists(key string) bool {
+	switch keep := s.Config.KeepInfos; {
+	case slices.Equal(keep, []string{"-"}):
+		return false
+	case len(keep) == 0:
+		return s.Config.Store != nil
+	}
 	return slices.ContainsFunc(s.Config.KeepInfos, func(prefix string) bool {
 		parts := strings.Split(prefix, "*")
 		rest, ok := strings.CutPrefix(key, parts[0])
