@@ -1,5 +1,5 @@
 # Exhaustive and random searches for faults.
-parts=(histories schedules model chaos fuzzing store_faults overlaps discovery replacements ratelimit_plans bridge_plans)
+parts=(histories schedules model chaos fuzzing store_faults overlaps discovery replacements absences ratelimit_plans bridge_plans)
 
 # histories checks convergence after all short histories of one key.
 histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestHistories$' ./internal/core; }
@@ -75,6 +75,12 @@ discovery() { full_size '.*' ./internal/acceptance/discoverytest | grep -v '^===
 
 # replacements replaces every node of 5,000 clusters that have the default settings.
 replacements() { GRAPEVINE_REPLACEMENTS=$(portion 5000),$seed GOGC=400 go test -count=1 -v -timeout=1h ./internal/acceptance/defaultstest; }
+
+# absences deletes ten times the tombstone budget while a node is absent, in 2,000 histories.
+absences() {
+	GRAPEVINE_ABSENCES=$(portion 2000),$seed GOGC=400 go test -count=1 -v -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest |
+		grep -Ev '^(=== | +--- PASS)'
+}
 
 # ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.
 ratelimit_plans() {

@@ -14,47 +14,35 @@ import (
 
 const mayReappear = "deleted entries may reappear"
 
-func TestRetentionExceededByAbsentNode(t *testing.T) {
+func TestDeletionOutlastsLongAbsence(t *testing.T) {
 	if testing.Short() {
-		t.Skip("skipped with -short: simulates long periods or many writes")
+		t.Skip("skipped with -short: simulates a month")
 	}
-	for _, tc := range []struct {
-		days     time.Duration
-		reported bool
-	}{{days: 29}, {days: 32, reported: true}} {
-		t.Run(fmt.Sprintf("days=%d", tc.days), func(t *testing.T) {
+	for _, how := range []string{"down", "cut off"} {
+		t.Run(how, func(t *testing.T) {
 			run(t, 2, func(c *cluster) {
 				c.put(1, "config:deleted", "v")
+				c.put(1, "config:live", "v")
 				c.RunFor(hour)
-				c.stop(1)
+				if how == "down" {
+					c.stop(1)
+				} else {
+					c.partition(32*day, 1)
+				}
 				c.delete(0, "config:deleted")
-				c.RunFor(tc.days * day)
-				c.start(1)
+				if how == "down" {
+					c.RunFor(32 * day)
+					c.start(1)
+				}
 				c.heal()
-				c.want("config:deleted", c.get(0, "config:deleted"))
+				c.want("config:deleted", absent)
+				c.want("config:live", "v")
 				for i := range c.Len() {
-					c.wantRetentionExceeded(i, tc.reported)
+					c.wantRetentionExceeded(i, false)
 				}
 			})
 		})
 	}
-}
-
-func TestRetentionExceededByPartition(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipping in short mode: simulates a month-long partition")
-	}
-	run(t, 2, func(c *cluster) {
-		c.put(1, "config:deleted", "v")
-		c.put(1, "config:live", "v")
-		c.RunFor(hour)
-		c.partition(32*day, 1)
-		c.delete(0, "config:deleted")
-		c.heal()
-		c.want("config:deleted", c.get(0, "config:deleted"))
-		c.want("config:live", "v")
-		c.wantRetentionExceeded(0, true)
-	})
 }
 
 func (c *cluster) wantRetentionExceeded(i int, want bool) {
@@ -64,12 +52,15 @@ func (c *cluster) wantRetentionExceeded(i int, want bool) {
 	}
 }
 
+// All deleted keys were live when node 1 stopped, so their tombstones are exposed.
 func TestTombstoneBudget(t *testing.T) {
-	const budget, excess = 100, 50
+	const budget, excess = 96, 50
 	run(t, 2, func(c *cluster) {
 		key := func(i int) string { return fmt.Sprint("config:", i) }
 		newest := key(budget + excess - 1)
-		c.put(1, newest, "v")
+		for i := range budget + excess {
+			c.must(c.App(1).AddInfo(key(i), []byte("v"), 0))
+		}
 		c.put(1, "config:live", "v")
 		c.RunFor(hour)
 		c.stop(1)
@@ -86,10 +77,10 @@ func TestTombstoneBudget(t *testing.T) {
 		}
 		c.RunFor(hour)
 		status := g.Status()
-		if status.Tombstones > budget || status.TombstonesLimit != budget {
-			c.Errorf("Tombstones = %d of %d, want at most %d of %[3]d", status.Tombstones, status.TombstonesLimit, budget)
+		if status.Tombstones > budget+1 || status.TombstonesLimit != budget/8 { // one is that of the descriptor
+			c.Errorf("Tombstones = %d of %d, want at most %d of %d", status.Tombstones, status.TombstonesLimit, budget+1, budget/8)
 		}
-		if got, want := g.Stats().TombstonesEvicted, uint64(budget+excess-status.Tombstones); got != want {
+		if got, want := g.Stats().TombstonesEvicted, uint64(excess); got != want {
 			c.Errorf("TombstonesEvicted = %d, want %d", got, want)
 		}
 		if c.logs[0].Count("what=deletions") == 0 {
@@ -100,7 +91,7 @@ func TestTombstoneBudget(t *testing.T) {
 		c.heal()
 		c.want(newest, absent) // the oldest tombstones are evicted first
 		c.want("config:live", "v")
-	}, withLimits(gossip.Limits{Tombstones: budget}))
+	}, withLimits(gossip.Limits{Tombstones: budget / 8}))
 }
 
 func TestShortLivedKeysAreBounded(t *testing.T) {
@@ -150,15 +141,15 @@ func TestShortLivedKeysAreBounded(t *testing.T) {
 	}, withLimits(gossip.Limits{Infos: limit}))
 }
 
-// Every hour, one of two nodes restarts, creates a key and deletes the oldest key. Tombstones accumulate during the
-// first retention period. After that, memory, disk use and join traffic must stay flat.
+// Every hour, one of two nodes restarts, creates a key and deletes the oldest key. Tombstones fill their room during the
+// first period. After that, memory, disk use and join traffic must stay flat.
 func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipping in short mode: simulates 360 restarts")
 	}
 	const (
 		tombstoneHours = 4
-		period         = 30 * tombstoneHours // retention period in hours
+		period         = 120 // in hours, which is also the room for exposed tombstones
 		live           = 20
 	)
 	type usage struct{ records, disk, join int }
@@ -190,7 +181,7 @@ func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 			slices.Sort(bytes)
 			peaks[p].join = bytes[len(bytes)*95/100]
 		}
-		c.Logf("peaks by retention period: %+v", peaks)
+		c.Logf("peaks by period: %+v", peaks)
 
 		if got := c.App(0).Status().Tombstones; got < period*9/10 || got > period*11/10 {
 			c.Errorf("Tombstones = %d, want about %d", got, period)
@@ -202,7 +193,9 @@ func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 		if !flat(first.records, max(second.records, third.records), 10) ||
 			!flat(first.join, max(second.join, third.join), 20) ||
 			!flat(first.disk, second.disk, 50) || !flat(second.disk, third.disk, 10) {
-			c.Errorf("peaks by retention period = %+v, want no growth after the first", peaks)
+			c.Errorf("peaks by period = %+v, want no growth after the first", peaks)
 		}
-	}, func(_ int, cfg *gossip.Config) { cfg.Timers.TombstoneTTL = tombstoneHours * hour })
+	}, func(_ int, cfg *gossip.Config) {
+		cfg.Timers.TombstoneTTL, cfg.Limits.Tombstones = tombstoneHours*hour, period/8
+	})
 }

@@ -2,6 +2,7 @@ package durabilitytest
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -19,6 +20,11 @@ func (c *cluster) churn(i int, prefix string, n int, opts gossip.WriteOptions) {
 	for k := range n {
 		c.must(c.App(i).Delete(c.Context(), fmt.Sprint(prefix, k), &opts))
 	}
+}
+
+// churnExposed is like churn, but leaves exposed tombstones. The keys have an old version, so an absent node may hold them.
+func (c *cluster) churnExposed(i int, prefix string, n int) {
+	c.churn(i, prefix, n, gossip.WriteOptions{Version: time.Unix(1, 0)})
 }
 
 // A flag is deleted while a node is away, and many other keys come and go before the node returns.
@@ -48,8 +54,8 @@ func TestChurnDoesNotBringBackADeletedKey(t *testing.T) {
 						c.restart(0, 1)
 					}
 				}
-				if evicted := c.App(0).Stats().TombstonesEvicted; (evicted == 0) != tt.opts.Ephemeral {
-					c.Errorf("TombstonesEvicted = %d, want 0 only for ephemeral entries", evicted)
+				if held, lost := c.App(0).Status().Tombstones, c.App(0).Stats().TombstonesEvicted; held > 200 || lost > 0 {
+					c.Errorf("the node holds %d of 400 tombstones, and reports %d evictions; want at most 200, and none", held, lost)
 				}
 				c.start(2)
 				c.heal()
@@ -144,7 +150,7 @@ func TestOperatorLearnsOfBusyPrefix(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: simulates long periods or many writes")
 	}
-	const budget, warning = 100, "tombstones are approaching their budget"
+	const room, unlimited, warning = 200, math.MaxInt64, "tombstones are approaching their budget"
 	run(t, 2, func(c *cluster) {
 		want := func(prefix string, least, most time.Duration, warnings int) {
 			if s := c.App(0).Status(); s.BusyPrefix != prefix || s.Retention < least || s.Retention > most {
@@ -157,22 +163,23 @@ func TestOperatorLearnsOfBusyPrefix(t *testing.T) {
 		c.put(1, "config:job:first0", "v")
 		c.RunFor(hour)
 		c.stop(1)
-		c.churn(0, "config:job:first", budget*7/10, gossip.WriteOptions{})
+		c.delete(0, "config:job:first0")
+		c.churnExposed(0, "config:job:first", room*7/10)
 		c.RunFor(2 * hour)
-		want("", 30*day, 30*day, 0)
+		want("", unlimited, unlimited, 0)
 
-		c.churn(0, "config:job:second", budget*2/10, gossip.WriteOptions{})
+		c.churnExposed(0, "config:job:second", room*2/10)
 		c.RunFor(2 * hour)
-		want("config:job:", 30*day, 30*day, 1)
+		want("config:job:", unlimited, unlimited, 1)
 		if c.logs[0].Count("prefix=config:job: oldest=") != 1 || c.App(0).Stats().TombstonesEvicted > 0 ||
-			c.logs[0].Count("Config.ProtectDeletions") != 1 {
+			c.logs[0].Count("raise Limits.Tombstones") != 1 {
 			c.Errorf("the warning does not name the prefix and the setting, or comes too late:\n%s", c.logs[0])
 		}
 
-		c.churn(0, "config:job:third", budget/2, gossip.WriteOptions{})
+		c.churnExposed(0, "config:job:third", room/2)
 		c.RunFor(hour)
 		want("config:job:", 5*hour, 5*hour+5*time.Second, 1)
-		if c.logs[0].Count("retention=4m2s prefix=config:job:") == 0 {
+		if c.logs[0].Count("retention=4m2s stale_if_absent_before=") == 0 || c.logs[0].Count("prefix=config:job:") < 2 {
 			c.Errorf("the report of the eviction does not name the retention and the prefix:\n%s", c.logs[0])
 		}
 
@@ -183,10 +190,7 @@ func TestOperatorLearnsOfBusyPrefix(t *testing.T) {
 		if got := c.App(1).Status().Retention; got > 12*hour {
 			c.Errorf("the node that has returned reports a Retention of %v, want about that of its peer", got)
 		}
-
-		c.RunFor(31 * day)
-		want("", 30*day, 30*day, 1)
-	}, withLimits(gossip.Limits{Tombstones: budget}))
+	}, withLimits(gossip.Limits{Tombstones: room / 8}))
 }
 
 // The disk has a permanent value, the ephemeral entry that replaced it, and the tombstone, in separate chunks. Neither the end
@@ -235,7 +239,7 @@ func TestLargerBudgetProtectsTheCluster(t *testing.T) {
 		c.RunFor(hour)
 		c.stop(2)
 		c.delete(0, "config:job:first")
-		c.churn(0, "config:job:", 50, gossip.WriteOptions{})
+		c.churnExposed(0, "config:job:", 50)
 		c.RunFor(hour)
 		c.partition(3*hour, 1)
 		c.start(2)
@@ -245,5 +249,5 @@ func TestLargerBudgetProtectsTheCluster(t *testing.T) {
 		}
 		c.heal()
 		c.want("config:job:first", absent)
-	}, func(i int, cfg *gossip.Config) { cfg.Limits.Tombstones = []int{20, 1000, 20}[i] })
+	}, func(i int, cfg *gossip.Config) { cfg.Limits.Tombstones = []int{3, 1000, 3}[i] })
 }

@@ -99,6 +99,11 @@ func (c *cluster) putAt(i int, key, value string, version time.Time) {
 	c.store(i, c.App(i).Put(context.Background(), key, []byte(value), &gossip.WriteOptions{Version: version, NoWait: true}))
 }
 
+// restore is like putAt, but overrides an old deletion.
+func (c *cluster) restore(i int, key, value string, version time.Time, ttl time.Duration) {
+	c.store(i, c.App(i).Put(c.Context(), key, []byte(value), &gossip.WriteOptions{Version: version, TTL: ttl, Repair: true}))
+}
+
 func (c *cluster) delete(i int, key string) {
 	c.store(i, c.App(i).Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true}))
 }

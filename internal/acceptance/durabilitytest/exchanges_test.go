@@ -26,7 +26,7 @@ func (c *cluster) countLogged(text string) (n int) {
 // The last node misses the deletion of a value that node 0 wrote, and the others evict the tombstone. The nodes must come to agree,
 // although the writes of another key never pause.
 func TestAgreementBesideWritesOfAnotherKey(t *testing.T) {
-	const key = "k:0"
+	const key = "k:1000"
 	for _, tt := range []struct {
 		name       string
 		nodes      int
@@ -51,7 +51,7 @@ func TestAgreementBesideWritesOfAnotherKey(t *testing.T) {
 			}
 			stale := tt.nodes - 1
 			configure := func(i int, cfg *gossip.Config) {
-				cfg.Limits.Tombstones = 10
+				cfg.Limits.Tombstones = 2
 				cfg.DialOnly = tt.isDialOnly && i == stale
 			}
 			runFor(t, 10*time.Second, tt.nodes, func(c *cluster) {
@@ -73,11 +73,10 @@ func TestAgreementBesideWritesOfAnotherKey(t *testing.T) {
 				c.put(0, key, "deleted")
 				c.RunFor(5 * time.Second)
 				c.Partition(stale)
-				for i := range 30 {
-					c.delete(0, fmt.Sprint("k:", i))
-					c.RunFor(time.Second)
-				}
+				c.delete(0, key)
 				c.RunFor(30 * time.Second)
+				c.churnExposed(0, "k:1", 30)
+				c.RunFor(70 * time.Second)
 				work(time.Second)
 				c.Heal()
 				for left := 180; left > 0 && c.get(0, key) == absent; left-- {
@@ -126,7 +125,7 @@ func TestTooLargeImportBacksOffAndWarns(t *testing.T) {
 					c.put(1, fmt.Sprint("other:", i), string(make([]byte, otherSize)))
 				}
 				c.RunFor(3 * time.Minute)
-				c.putAt(1, key, string(make([]byte, tt.size)), version)
+				c.restore(1, key, string(make([]byte, tt.size)), version, 0)
 
 				// sentIn returns the entries that the nodes send in d.
 				sentIn := func(d time.Duration) (n int) {

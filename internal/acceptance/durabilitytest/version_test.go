@@ -17,7 +17,7 @@ func TestImportOverOldDeletionSurvivesRestart(t *testing.T) {
 		c.RunFor(hour)
 		c.delete(0, "config:k")
 		c.RunFor(30 * hour)
-		c.putAt(0, "config:k", "v", version)
+		c.restore(0, "config:k", "v", version, 0)
 		c.RunFor(hour)
 		c.want("config:k", "v")
 		c.restart(1)
@@ -39,7 +39,7 @@ func TestImportLosesToRecentDeletion(t *testing.T) {
 		c.RunFor(hour)
 		c.delete(0, "config:k")
 		c.RunFor(20 * hour)
-		c.putAt(1, "config:k", "v", version)
+		c.restore(1, "config:k", "v", version, 0)
 		c.RunFor(day) // the outcome does not change as the tombstone ages
 		c.want("config:k", absent)
 		c.restart(0, 1)
@@ -55,7 +55,7 @@ func TestImportWinsOverOldDeletionItNeverSaw(t *testing.T) {
 		c.RunFor(hour)
 		c.delete(0, "config:k")
 		c.RunFor(30 * hour)
-		c.putAt(2, "config:k", "v", version)
+		c.restore(2, "config:k", "v", version, 0)
 		c.restart(2)
 		c.heal()
 		c.want("config:k", "v")
@@ -84,7 +84,7 @@ func TestImportLosesToNewerWriteAcrossPartition(t *testing.T) {
 		c.put(0, "config:after", "newer")
 		c.RunFor(30 * hour)
 		for _, key := range keys {
-			c.putAt(2, key, "backup", version)
+			c.restore(2, key, "backup", version, 0)
 			if got := c.get(2, key); got != "backup" {
 				c.Errorf("GetInfo(%q) after the import = %q, want %q", key, got, "backup")
 			}
@@ -153,7 +153,7 @@ func TestImportOfHeldVersionWinsOverOldDeletion(t *testing.T) {
 			c.partition(2*day, 2)
 			c.delete(0, "config:k")
 			c.RunFor(30 * hour)
-			c.store(2, c.App(2).Put(t.Context(), "config:k", []byte("v"), &gossip.WriteOptions{Version: version, TTL: ttl, NoWait: true}))
+			c.restore(2, "config:k", "v", version, ttl)
 			c.heal()
 			c.want("config:k", "v")
 			c.restart(0, 1, 2)

@@ -144,7 +144,7 @@ func (w *writer) age(g *gossip.Gossip) {
 	w.putAndDelete(g, g, "app:restored")
 	time.Sleep(30 * time.Hour)
 	// This value replaces a tombstone that has a later timestamp, and that is still in the store.
-	w.put(g, "app:restored", "from a backup", &gossip.WriteOptions{Version: time.Date(2021, 1, 1, 0, 0, 0, 0, time.UTC)})
+	w.put(g, "app:restored", "from a backup", &gossip.WriteOptions{Version: time.Date(2021, 1, 1, 0, 0, 0, 0, time.UTC), Repair: true})
 }
 
 func (w *writer) writeEntries(g, peer *gossip.Gossip) {

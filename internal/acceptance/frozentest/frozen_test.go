@@ -334,10 +334,10 @@ func (m *image) wantTombstones(ctx context.Context, g *gossip.Gossip) {
 	}
 }
 
-// wantTombstoneAges checks that only the recent deletions block a versioned write. It changes the entries.
+// wantTombstoneAges checks that only the recent deletions block a repair. It changes the entries.
 func (m *image) wantTombstoneAges(ctx context.Context, g *gossip.Gossip) {
 	for _, key := range slices.Concat(m.want.Deleted, m.want.Retained, m.want.Collected) {
-		check(m.t, g.Put(ctx, key, []byte("from a backup"), &gossip.WriteOptions{Version: m.want.Time.AddDate(-1, 0, 0)}))
+		check(m.t, g.Put(ctx, key, []byte("from a backup"), &gossip.WriteOptions{Version: m.want.Time.AddDate(-1, 0, 0), Repair: true}))
 		_, err := g.GetInfo(key)
 		if got, want := err != nil, slices.Contains(m.want.Deleted, key); got != want {
 			m.t.Errorf("the deletion of %s blocks an older version: %t, want %t", key, got, want)

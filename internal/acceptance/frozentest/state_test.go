@@ -26,7 +26,7 @@ type state struct {
 	Members     []gossip.NodeID   `json:",omitempty"` // the other members
 	Values      map[string]string `json:",omitempty"` // what the application has put into the Store itself
 	Entries     map[string]entry  `json:",omitempty"` // all live entries under appPrefix
-	Deleted     []string          `json:",omitempty"` // the keys whose tombstones block versioned writes
+	Deleted     []string          `json:",omitempty"` // the keys whose tombstones block even a repair
 	Retained    []string          `json:",omitempty"` // the keys with older tombstones
 	Collected   []string          `json:",omitempty"` // the keys whose tombstones the node had garbage-collected
 	Revisions   map[string]string `json:",omitempty"` // by key

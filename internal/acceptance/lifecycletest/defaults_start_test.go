@@ -154,7 +154,7 @@ func TestDefaultStartAfterAPowerLoss(t *testing.T) {
 		isStrict, mayWait bool
 	}{
 		{name: "with the entries", persist: []string{"flag:"}},
-		{name: "without entries", mayWait: true},
+		{name: "without entries", persist: []string{"-"}, mayWait: true},
 		{name: "WaitReady", persist: []string{"flag:"}, isStrict: true, mayWait: true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -148,6 +148,9 @@ func (c *cluster) newApp(h *gossiptest.Host) *app {
 	a := &app{store: &store{host: h.Store(), disk: n.disk, failAt: n.failAt}, ended: make(chan struct{})}
 	cfg := h.Config()
 	cfg.Store, cfg.KeepInfos = a.store, n.disk.keep
+	if n.disk.keep == nil {
+		cfg.KeepInfos = []string{"-"}
+	}
 	cfg.Resolvers = []resolver.Resolver{resolver.Static(seeds...)}
 	cfg.Interval = ping / 2
 	cfg.Timers = gossip.Timers{Ping: ping, TombstoneTTL: day, Sentinel: 2 * day, ClusterID: 5 * day}

@@ -176,10 +176,15 @@ func (f *fleet) lacks(p *pod, x *fact) bool {
 	return !slices.ContainsFunc(f.updates[x.key], func(u *update) bool { return u.value == "" && mayWin(u) })
 }
 
-// hasEvicted reports whether a pod has exceeded its limit on tombstones, after which deleted keys may return.
+// hasEvicted reports whether a pod may have exceeded its limit on tombstones, after which deleted keys may return. A pod reports only
+// the evictions of exposed tombstones, but one that restarts from an outdated copy of its disk needs the others too.
 func (f *fleet) hasEvicted() bool {
 	return slices.ContainsFunc(f.pods, func(p *pod) bool {
-		return p.node != nil && p.node.Stats().TombstonesEvicted > 0
+		if p.node == nil {
+			return false
+		}
+		s := p.node.Status()
+		return p.node.Stats().TombstonesEvicted > 0 || s.Tombstones >= s.TombstonesLimit
 	})
 }
 

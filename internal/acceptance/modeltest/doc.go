@@ -12,11 +12,11 @@
 // checks the entries of every node against these guarantees:
 //
 //   - A value that a node has returned or persisted disappears only through its TTL, a newer write or a deletion.
-//   - A deletion stays in effect for 30 times TombstoneTTL, as long as a node that has the tombstone survives.
-//     Sessions and jobs do not shorten that period, and sessions cause no eviction.
+//   - A deletion stays in effect for as long as a node that has the tombstone survives.
+//     Sessions and jobs do not change that, and sessions cause no eviction.
 //   - The deletion of an ephemeral entry stays in effect against the values that its node has seen, until they expire.
-//   - A versioned deletion blocks older versions for TombstoneTTL.
-//   - A versioned write overrides a deletion that is older than TombstoneTTL.
+//   - A versioned deletion blocks older versions.
+//   - A versioned write overrides a deletion only if that was made TombstoneTTL before both the call and the version.
 //   - Connected nodes converge.
 //   - A clean restart does not change the entries that the node persists.
 //   - A node returns only values that were written, with the timestamps that their writers first reported.
@@ -61,7 +61,7 @@
 //     A pod that loses a peer while it is catching up, and has no other ready peer, may take another minute.
 //   - If Shutdown returns nil on a pod that lists a member that is not draining, another pod has its writes.
 //   - Anything else that was acknowledged is lost only together with the last pod that had a copy. A deletion may
-//     also be undone once a pod has reported that it evicted tombstones.
+//     also be undone once a pod has reported that it evicted tombstones, or has filled its budget for them.
 //   - A handler runs at most once per request, on the member that was called, and never if the error says that the call
 //     is safe to repeat. No call finds a member without its handler.
 //   - A subscriber receives each event at most once and in its sender's order, and a gap in place of those that it

@@ -88,7 +88,7 @@ func TestVersionedDeletionBehindExpiredEntry(t *testing.T) {
 }
 
 // In this plan, a value with a TTL of three days is deleted, and a short-lived value then replaces the tombstone. The key must
-// still keep out an older, permanent value for the whole retention period, and not only for those three days.
+// still keep out an older, permanent value indefinitely, and not only for those three days.
 func TestShortLivedValueKeepsTheRetentionOfATombstone(t *testing.T) {
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	t.Setenv("GOSSIPTEST_CHECK", "none")

@@ -114,14 +114,14 @@ func (o *oracle) mustHaveExpired(w *write) bool {
 	return w.ttl > 0 && o.skew == 0 && time.Now().After(w.expiry().Add(tolerance))
 }
 
-// mayOverride and mustOverride report whether w is a versioned write made more than TombstoneTTL after deletion d.
-// Such a write overrides the deletion regardless of its version.
+// mayOverride and mustOverride report whether w is a versioned write whose call and version are both more than TombstoneTTL
+// after deletion d was made. Such a write overrides the deletion even if that has a later timestamp.
 func (o *oracle) mayOverride(w, d *write) bool {
-	return w.versioned && !w.deletes() && w.at.Sub(o.countsFrom(d)) >= day-o.slack()
+	return w.versioned && !w.deletes() && min(w.at.Sub(o.countsFrom(d)), w.lo.Sub(o.countsFrom(d))) >= day-o.slack()
 }
 
 func (o *oracle) mustOverride(w, d *write) bool {
-	return w.versioned && o.countsFrom(w).Sub(d.at) > day+o.slack()
+	return w.versioned && min(o.countsFrom(w).Sub(d.at), w.lo.Sub(d.at)) > day+o.slack()
 }
 
 // countsFrom returns the earliest time at which w may count as having been made. That is the time of the call, except that
@@ -185,7 +185,7 @@ func (o *oracle) mustSuppress(d, w *write) bool {
 	if saw := o.first(d.key, d.saw); d.versioned && saw != nil && !saw.lo.Before(d.lo) {
 		if o.exists(d.key, func(x *write) bool {
 			return x.n < d.n && !x.hi.Before(saw.lo) &&
-				(x.deletes() && o.mayHaveLapsed(x, w) || x.ttl > 0 && o.mayHaveLapsed(&write{key: x.key, at: x.expiry()}, w))
+				(x.deletes() && o.mayHaveLapsed(x, w) || x.ttl > 0 && time.Since(x.expiry()) >= day-o.slack())
 		}) {
 			return false
 		}
@@ -197,8 +197,7 @@ func (o *oracle) mustSuppress(d, w *write) bool {
 func (o *oracle) mayHaveLapsed(d, w *write) bool {
 	// Once a versioned write overrides the deletion, any newer value wins over that write, even a value that was
 	// deleted.
-	return time.Since(d.at) >= retention-tolerance ||
-		o.exists(d.key, func(v *write) bool { return o.mayOverride(v, d) && !v.lo.After(w.lo) })
+	return o.exists(d.key, func(v *write) bool { return o.mayOverride(v, d) && !v.lo.After(w.lo) })
 }
 
 // check returns an error if v is not a valid view for a node that holds the writes in held. It also adds the writes

@@ -8,10 +8,10 @@ import (
 
 // Timers are scaled so that weeks pass in a few thousand events.
 const (
-	ping      = time.Minute
-	day       = 12 * ping // Timers.TombstoneTTL
-	retention = 30 * day
-	settling  = 6 * ping // time within which connected nodes must converge
+	ping     = time.Minute
+	day      = 12 * ping // Timers.TombstoneTTL
+	month    = 30 * day
+	settling = 6 * ping // time within which connected nodes must converge
 )
 
 var (
@@ -134,8 +134,8 @@ func newPlan(seed uint64) plan {
 			pause:  oneOf(r, 0, 3*time.Millisecond, time.Second, 10*time.Second, 10*time.Second, ping),
 		}
 		s.span += time.Duration(r.Int64N(int64(s.span/4))) - s.span/8
-		if s.action == doLongWait { // ends shortly before the tombstone of a preceding deletion is garbage-collected
-			s.action, s.span = doWait, retention-day-time.Duration(r.Int64N(int64(day)))
+		if s.action == doLongWait {
+			s.action, s.span = doWait, month-day-time.Duration(r.Int64N(int64(day)))
 		}
 		if s.action == doWait {
 			s.span = min(s.span, max(left, 5*day/4))

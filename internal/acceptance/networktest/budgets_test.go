@@ -75,14 +75,19 @@ func TestTombstoneBudgets(t *testing.T) {
 	isFull := os.Getenv("GRAPEVINE_FULL") != ""
 	check := func(name string, limits gossip.Limits, f func(t *testing.T, p *pod)) {
 		t.Run(name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) { f(t, d.start(podLimits(limits), podTombstoneTTL(ttl))) })
+			deploy(t, func(t *testing.T, d *deployment) {
+				p := d.start(podLimits(limits), podTombstoneTTL(ttl))
+				time.Sleep(time.Minute)
+				f(t, p)
+			})
 		})
 	}
-	want := func(t *testing.T, p *pod, tombstones, evicted int) {
+	// No member goes missing, so no tombstone is exposed, and the node reports no eviction.
+	want := func(t *testing.T, p *pod, tombstones int) {
 		t.Helper()
 		must(t, p.Sync(t.Context()))
-		if got, lost := p.Status().Tombstones, int(p.Stats().TombstonesEvicted); got != tombstones || lost != evicted {
-			t.Errorf("the node has %d tombstones and has evicted %d, want %d and %d", got, lost, tombstones, evicted)
+		if got, lost := p.Status().Tombstones, p.Stats().TombstonesEvicted; got != tombstones || lost != 0 {
+			t.Errorf("the node has %d tombstones and reports %d evictions, want %d and 0", got, lost, tombstones)
 		}
 	}
 	churn := func(t *testing.T, p *pod, prefix string, n int) {
@@ -107,38 +112,36 @@ func TestTombstoneBudgets(t *testing.T) {
 			t.Errorf("TombstonesLimit = %d, want 131072", got)
 		}
 		churn(t, p, "a", 10)
-		time.Sleep(30*ttl - time.Second)
-		want(t, p, 10, 0)
-		time.Sleep(2 * time.Second)
-		want(t, p, 0, 0)
+		time.Sleep(100 * ttl)
+		want(t, p, 10)
 	})
 	check("explicit limit above the default", gossip.Limits{Infos: 100, Tombstones: 200}, func(t *testing.T, p *pod) {
 		for i := range 3 {
 			churn(t, p, fmt.Sprint(i, ":"), 80)
 		}
-		want(t, p, 200, 40)
+		want(t, p, 200)
 	})
 	check("125% of Infos", gossip.Limits{Infos: 100}, func(t *testing.T, p *pod) {
 		churn(t, p, "a", 80)
 		churn(t, p, "b", 80)
-		want(t, p, 125, 35)
+		want(t, p, 125)
 		if s := expire(t, p, 400); s.Deletions-s.Tombstones != 125 {
 			t.Errorf("the node has %d expired entries, want 125", s.Deletions-s.Tombstones)
 		}
-		want(t, p, 125, 35)
+		want(t, p, 125)
 	})
 	const bytes = 160 << 10
 	check("bytes", gossip.Limits{Bytes: bytes}, func(t *testing.T, p *pod) {
 		const entry = 210 // an upper bound
 		churn(t, p, "a", 700)
-		want(t, p, 700, 0)
+		want(t, p, 700)
 		must(t, p.fill("b", 700, 0))
 		if s := p.Status(); s.Bytes+s.DeletionBytes > bytes*23/16 || s.Bytes+s.DeletionBytes < bytes*23/16-entry {
 			t.Errorf("entries and tombstones take %d bytes, want 23/16 of %d", s.Bytes+s.DeletionBytes, bytes)
 		}
-		evicted := int(p.Stats().TombstonesEvicted)
+		kept := p.Status().Tombstones
 		deleteKeys(t, p, "b", 700)
-		want(t, p, 1400-evicted, evicted)
+		want(t, p, kept+700)
 	})
 	check("bytes of expired entries", gossip.Limits{Bytes: bytes}, func(t *testing.T, p *pod) {
 		if s := expire(t, p, 400); s.DeletionBytes > bytes/16 || s.DeletionBytes < bytes/16-210 {
@@ -154,9 +157,9 @@ func TestTombstoneBudgets(t *testing.T) {
 	}
 	check("default", gossip.Limits{}, func(t *testing.T, p *pod) {
 		churn(t, p, "a", 140_000)
-		want(t, p, 140_000, 0)
+		want(t, p, 140_000)
 		time.Sleep(2 * ttl)
-		want(t, p, 131_072, 140_000-131_072)
+		want(t, p, 131_072)
 		if s := expire(t, p, 70_000); s.Deletions-s.Tombstones != 65_536 {
 			t.Errorf("the node has %d expired entries, want 65536", s.Deletions-s.Tombstones)
 		}

@@ -127,8 +127,8 @@ func TestJoinsEvictOnlyWhatFreesAnOrigin(t *testing.T) {
 			must(t, d.close(p))
 			time.Sleep(4 * time.Second)
 			for i, s := range servers {
-				if got, want := s.Stats().TombstonesEvicted, max(0, len(servers)+job-limit); int(got) != want {
-					t.Fatalf("after job %d, server %d has evicted %d tombstones, want %d", job, i, got, want)
+				if got, want := s.Status().Origins, min(len(servers)+job, limit); got != want || s.Stats().TombstonesEvicted > 0 {
+					t.Fatalf("after job %d, server %d has %d origins and reports %d evictions, want %d and 0", job, i, got, s.Stats().TombstonesEvicted, want)
 				}
 			}
 		}
@@ -138,8 +138,8 @@ func TestJoinsEvictOnlyWhatFreesAnOrigin(t *testing.T) {
 			if got := s.Status().Tombstones; got != 7 {
 				t.Errorf("server %d has %d tombstones, want 7", i, got)
 			}
-			if log := s.log.String(); !strings.Contains(log, "what=deletions") || !strings.Contains(log, "raise Limits.Origins") {
-				t.Errorf("server %d has not logged the eviction", i)
+			if strings.Contains(s.log.String(), "what=deletions") {
+				t.Errorf("server %d has warned, although it has evicted only the records of departures", i)
 			}
 		}
 	})
@@ -177,6 +177,9 @@ func TestJoinsSpareProtectedDeletions(t *testing.T) {
 				if servers[0].count("by-job:0") > 0 || servers[0].Stats().TombstonesEvicted == 0 {
 					t.Errorf("the server has evicted %d tombstones, and has %d protected keys; want some, and 0",
 						servers[0].Stats().TombstonesEvicted, servers[0].count("by-job:0"))
+				}
+				if log := servers[0].log.String(); !strings.Contains(log, "what=deletions") || !strings.Contains(log, "raise Limits.Origins") {
+					t.Error("the server has not logged the eviction")
 				}
 			})
 		})
@@ -276,9 +279,9 @@ func TestDefaultLimitOnOrigins(t *testing.T) {
 		limits  gossip.Limits
 		records int // as Limits.Origins allows
 	}{
-		{gossip.Limits{}, 1<<20*5/2 + 1<<16},
-		{gossip.Limits{Infos: 100}, 3 * 125},
-		{gossip.Limits{Infos: 100, Tombstones: 1 << 20}, 2*125 + 1<<20},
+		{gossip.Limits{}, 1<<20*7/2 + 1<<16},
+		{gossip.Limits{Infos: 100}, 11 * 125},
+		{gossip.Limits{Infos: 100, Tombstones: 1 << 20}, 2*125 + 9<<20},
 		{gossip.Limits{Bytes: 64 << 20}, 64 << 20 * 3 / 2 / 200},
 	} {
 		deploy(t, func(t *testing.T, d *deployment) {

@@ -40,6 +40,7 @@ type settings struct {
 	size         int // of each entry, in bytes
 	keepsID      bool
 	tombstoneTTL time.Duration
+	tombstones   int // Limits.Tombstones
 }
 
 // unmergeable is the size of a value whose segment is too large to be merged with another of that size.
@@ -59,7 +60,7 @@ func (p *patient) start() {
 	if !p.keepsID {
 		cfg = nodetest.PersistentConfig(p.net, 1, p.store)
 	}
-	cfg.Timers.TombstoneTTL = p.tombstoneTTL
+	cfg.Timers.TombstoneTTL, cfg.Limits.Tombstones = p.tombstoneTTL, p.tombstones
 	p.clock = nodetest.NewWallClock(0)
 	cfg.Clock = p.clock
 	p.log = nodetest.RecordLog(&cfg)

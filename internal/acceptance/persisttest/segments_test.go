@@ -145,8 +145,8 @@ func TestCrashWhileMergingSegments(t *testing.T) {
 	})
 }
 
-// TestTombstonesKeepAgingInMergedSegments merges segments many hours after 50 deletions. After a restart, the node must
-// garbage-collect the tombstones when their retention ends. A crash during the merge must not make it do so early.
+// TestTombstonesKeepAgingInMergedSegments merges segments many hours after 50 deletions of ephemeral entries. After a restart,
+// the node must garbage-collect the tombstones when their retention ends. A crash during the merge must not make it do so early.
 func TestTombstonesKeepAgingInMergedSegments(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -162,7 +162,7 @@ func TestTombstonesKeepAgingInMergedSegments(t *testing.T) {
 		began := time.Now()
 		const deletions = 50
 		for i := range deletions {
-			mustAdd(t, g, fmt.Sprint("kept:", i), "v")
+			nodetest.Must(t, g.Put(t.Context(), fmt.Sprint("kept:", i), nil, &gossip.WriteOptions{Ephemeral: true, TTL: retention}))
 			nodetest.MustDelete(t, g, fmt.Sprint("kept:", i))
 		}
 		for time.Since(began) < 16*time.Hour {
@@ -304,6 +304,7 @@ func TestPersistedTombstonesAreBounded(t *testing.T) {
 		cfg := nodetest.PersistentConfig(net, 1, &store)
 		cfg.Limits.Infos = 40
 		g, stop := startStop(t, cfg)
+		pass(time.Second) // a key that is live at the start would leave an exposed tombstone
 		for i := range 2000 {
 			mustAdd(t, g, fmt.Sprint("kept:", i), "v")
 			nodetest.MustDelete(t, g, fmt.Sprint("kept:", i))

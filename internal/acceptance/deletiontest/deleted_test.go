@@ -1,0 +1,205 @@
+package deletiontest
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// leaveBehind starts both pods, stops old, and then deletes the revoked key on fresh.
+func leaveBehind(w *world, fresh, old *pod) {
+	w.start(fresh, old)
+	fresh.put(revoked, valid)
+	w.stop(old)
+	fresh.delete(revoked)
+}
+
+// forEachLoss runs body for both ways in which a node might lose a tombstone. forget lets much time pass, or makes a pod evict tombstones.
+func forEachLoss(t *testing.T, body func(w *world, forget func(*pod))) {
+	t.Run("age", func(t *testing.T) {
+		inWorld(t, shortTTL, func(w *world) { body(w, func(*pod) { time.Sleep(7 * time.Minute) }) })
+	})
+	t.Run("budget", func(t *testing.T) {
+		inWorld(t, smallBudget, func(w *world) { body(w, (*pod).overflow) })
+	})
+}
+
+func TestReturningNode(t *testing.T) {
+	forEachLoss(t, func(w *world, forget func(*pod)) {
+		fresh, old := w.pod("fresh"), w.pod("old")
+		leaveBehind(w, fresh, old)
+		forget(fresh)
+		for range 3 {
+			w.check(old.try())
+			w.wantDeleted(fresh, old)
+			old.close()
+		}
+		fresh.wantServing(valid)
+	})
+}
+
+func TestReturningNodeAfterDeploy(t *testing.T) {
+	forEachLoss(t, func(w *world, forget func(*pod)) {
+		fresh, old, next := w.pod("fresh"), w.pod("old"), w.diskless("next")
+		leaveBehind(w, fresh, old)
+		forget(fresh)
+		w.start(next)
+		w.stop(fresh)
+		w.check(old.try())
+		w.wantDeleted(next, old)
+		next.wantServing(valid)
+	})
+}
+
+func TestReturningNodeAfterClusterRestart(t *testing.T) {
+	forEachLoss(t, func(w *world, forget func(*pod)) {
+		fresh, old := w.pod("fresh"), w.pod("old")
+		leaveBehind(w, fresh, old)
+		forget(fresh)
+		fresh.overflow() // compacts the store
+		w.stop(fresh)
+		w.start(fresh)
+		w.stop(fresh)
+		w.start(fresh)
+		w.check(old.try())
+		w.wantDeleted(fresh, old)
+		fresh.wantServing(valid)
+	})
+}
+
+func TestReturningNodeWithExpiringKey(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		fresh, old := w.pod("fresh"), w.pod("old")
+		w.start(fresh, old)
+		w.check(fresh.Put(w.Context(), revoked, []byte("v"), &gossip.WriteOptions{TTL: 12 * time.Hour}))
+		w.stop(old)
+		fresh.delete(revoked)
+		fresh.overflow()
+		w.check(old.try())
+		w.wantDeleted(fresh, old)
+	})
+}
+
+func TestWrongClock(t *testing.T) {
+	for name, tc := range map[string]struct{ writer, deleter, returning time.Duration }{
+		"returns ahead":  {returning: 365 * day},
+		"returns behind": {returning: -365 * day},
+		"writer ahead":   {writer: 365 * day},
+		"deleter ahead":  {deleter: 365 * day},
+		"deleter behind": {deleter: -365 * day},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, smallBudget, func(w *world) {
+				fresh, old := w.pod("fresh"), w.pod("old")
+				old.skew, fresh.skew = tc.writer, tc.deleter
+				w.start(old)
+				old.put(revoked, valid)
+				w.start(fresh)
+				w.stop(old)
+				fresh.delete(revoked)
+				fresh.overflow()
+				old.skew = tc.returning
+				w.check(old.try())
+				w.wantDeleted(fresh, old)
+				fresh.wantServing(valid)
+			})
+		})
+	}
+}
+
+func TestLongSplit(t *testing.T) {
+	for _, sides := range []string{"one side deletes", "both sides delete"} {
+		t.Run(sides, func(t *testing.T) {
+			forEachLoss(t, func(w *world, forget func(*pod)) {
+				a, b, c, d := w.diskless("a"), w.diskless("b"), w.diskless("c"), w.diskless("d")
+				w.start(a, b, c, d)
+				b.put(revoked, valid)
+				time.Sleep(5 * time.Second)
+				w.isolate(c, d)
+				a.delete(revoked)
+				a.put("token:left")
+				c.put("token:right")
+				forget(a)
+				if sides == "both sides delete" {
+					forget(c)
+				}
+				w.net.Heal()
+				w.wantDeleted(a, b)
+				w.wantDeleted(a, b, c, d)
+				for _, p := range []*pod{a, b, c, d} {
+					p.wantServing(valid, "token:left", "token:right")
+				}
+			})
+		})
+	}
+}
+
+// A program loads its file again. Only Repair restores the key, and only if the deletion is older than TombstoneTTL.
+func TestOlderVersion(t *testing.T) {
+	for _, wait := range []time.Duration{shortDay / 2, shortDay + time.Minute, 40 * shortDay} {
+		t.Run(fmt.Sprint("after ", wait), func(t *testing.T) {
+			inWorld(t, agedBudget, func(w *world) {
+				a := w.diskless("a")
+				w.start(a)
+				saved := &gossip.WriteOptions{Version: time.Now()}
+				w.check(a.Put(w.Context(), revoked, []byte("v"), saved))
+				time.Sleep(time.Minute)
+				a.delete(revoked)
+				time.Sleep(wait)
+				w.check(a.Put(w.Context(), revoked, []byte("v"), saved))
+				w.check(a.AddInfos(w.Context(), maps.All(map[string]gossip.Info{revoked: {Stamp: saved.Version}})))
+				w.wantDeleted(a)
+
+				saved.Repair = true
+				w.check(a.Put(w.Context(), revoked, []byte("v"), saved))
+				if got, want := a.has(revoked), wait > shortDay; got != want {
+					w.Errorf("after a repair, the node has the key: %t, want %t", got, want)
+				}
+			})
+		})
+	}
+}
+
+// Past the room for exposed tombstones, a node says which prefix has lost them, and since when a disk is too old.
+func TestEvictionOfExposedTombstonesIsReported(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		fresh, old := w.pod("fresh"), w.pod("old")
+		w.start(fresh, old)
+		for range 4 {
+			fresh.overflow()
+		}
+		time.Sleep(time.Minute)
+		if s := fresh.Status(); s.Retention != math.MaxInt64 || s.BusyPrefix != "" || fresh.log.find("tombstones") != "" {
+			w.Errorf("after ordinary evictions, Retention is %v, BusyPrefix %q, and the log has %q", s.Retention, s.BusyPrefix, fresh.log.find("tombstones"))
+		}
+
+		const excess = 10
+		fresh.put(revoked)
+		for i := range 8*budget + excess - 1 {
+			fresh.put(fmt.Sprint("job:", i))
+		}
+		w.stop(old)
+		fresh.delete(revoked)
+		began := time.Now()
+		for i := range 8*budget + excess - 1 {
+			fresh.delete(fmt.Sprint("job:", i))
+			time.Sleep(time.Second)
+		}
+		lastEvicted := began.Add((excess - 1) * time.Second)
+		if s := fresh.Status(); s.BusyPrefix != "job:" || s.Retention != time.Since(lastEvicted) || fresh.Stats().TombstonesEvicted != excess {
+			w.Errorf("BusyPrefix is %q, Retention %v and TombstonesEvicted %d; want job:, %v and %d",
+				s.BusyPrefix, s.Retention, fresh.Stats().TombstonesEvicted, time.Since(lastEvicted), excess)
+		}
+		since := "stale_if_absent_before=" + began.Add(time.Second).UTC().Format("2006-01-02T15:04:05")
+		if line := fresh.log.find("may reappear"); !strings.Contains(line, "prefix=job:") || !strings.Contains(line, since) {
+			w.Errorf("the log has %q, want the prefix and %s", line, since)
+		}
+		w.start(old)
+		w.wantDeleted(fresh, old)
+	})
+}
