@@ -68,7 +68,7 @@ func TestImportRestoresOldDeletions(t *testing.T) {
 		d, peer := startDaemon(t, network, "a", configure), startDaemon(t, network, "b", configure)
 		const old = maxDeletedEntries + 10
 		var backup strings.Builder
-		written := time.Now()
+		written := time.Now().Truncate(time.Second)
 		time.Sleep(10 * time.Second)
 		for i := range old + 1 {
 			if i == old {
