@@ -1,6 +1,6 @@
 //go:build ignore
 
-// Storecost compares what persistence costs with two builds of itself: one with the latest release, and one with the current code.
+// Storecost compares what writes, deletions, starts and joins cost with two builds of itself: one with the latest release, and one with the current code.
 // .ci/released/cost builds it in examples/plugins, which has the store on PostgreSQL.
 //
 //	storecost [-run=regexp] RELEASED CURRENT PLACE
@@ -41,6 +41,8 @@ func main() {
 		{"write", func(p *pair) { p.writes(0, 10*time.Second) }},
 		{"write_sustained", func(p *pair) { p.writes(90*time.Second, 60*time.Second) }},
 		{"burst_10000", func(p *pair) { p.bursts(10_000, 20) }},
+		{"delete_10000", func(p *pair) { p.deletions(10_000, 20) }},
+		{"join_100000", func(p *pair) { p.joins(100_000, 12) }},
 		{"start_1000", func(p *pair) { p.starts(1000, 0, 100) }},
 		{"start_1000_busy", func(p *pair) { p.starts(1000, 20, 60) }},
 		{"start_100000", func(p *pair) { p.starts(100_000, 0, 12) }},
@@ -149,6 +151,25 @@ func (p *pair) writes(warmUp, length time.Duration) {
 func (p *pair) bursts(entries, turns int) {
 	for range turns {
 		p.record(p.both("burst", entries), 1)
+	}
+}
+
+// deletions measures how long it takes to delete entries, and to wait until all deletions are stored.
+func (p *pair) deletions(entries, turns int) {
+	p.both("burst", entries*turns)
+	for range turns {
+		p.record(p.both("delete", entries), 1)
+	}
+}
+
+// joins measures how long a node without a store takes to catch up. Half of the given number of keys have been deleted, which is
+// within the budget for tombstones, so both builds send the same records.
+func (p *pair) joins(keys, turns int) {
+	p.both("burst", keys)
+	p.both("delete", keys/2)
+	for range turns {
+		p.record(p.both("join", 0), 1)
+		p.both("leave", 0)
 	}
 }
 

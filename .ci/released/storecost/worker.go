@@ -69,12 +69,14 @@ func (s *meteredStore) List(ctx context.Context, prefix string) ([]string, error
 	return s.Store.(lister).List(ctx, prefix)
 }
 
-// A worker is a node without peers.
+// A worker is a node that has a peer only between the operations "join" and "leave".
 type worker struct {
 	store   *meteredStore
 	node    *grapevine.Node
+	peer    *grapevine.Node
 	random  *rand.ChaCha8
 	entries int
+	joins   int
 }
 
 // work answers the requests on standard input. The place is the URL of a database or a directory, and the name that of a new store in it.
@@ -124,7 +126,7 @@ func (w *worker) perform(ctx context.Context, r request) error {
 	case "start":
 		return w.start(ctx)
 	case "stop":
-		return w.stop()
+		return w.stop(&w.node)
 	case "write":
 		for range r.Count {
 			key, value := w.nextEntry()
@@ -141,6 +143,18 @@ func (w *worker) perform(ctx context.Context, r request) error {
 			}
 		}
 		return w.node.WaitStored(ctx)
+	case "delete":
+		for range r.Count {
+			if err := w.node.Delete(ctx, fmt.Sprint("kept:", w.entries), nil); err != nil {
+				return err
+			}
+			w.entries--
+		}
+		return w.node.WaitStored(ctx)
+	case "join":
+		return w.join(ctx)
+	case "leave":
+		return w.stop(&w.peer)
 	case "rewind": // makes the next writes replace existing entries
 		w.entries -= r.Count
 		return nil
@@ -155,29 +169,44 @@ func (w *worker) nextEntry() (key string, value []byte) {
 	return fmt.Sprint("kept:", w.entries), value
 }
 
-func (w *worker) start(ctx context.Context) (err error) {
-	w.node, err = grapevine.Start(ctx, grapevine.Config{
-		Cluster: "cost", Name: "lone", Listen: "127.0.0.1:0", Store: w.store, Persist: []string{"kept:"},
+func config(name string) grapevine.Config {
+	return grapevine.Config{
+		Cluster: "cost", Name: name, Listen: "127.0.0.1:0",
 		Logger:    slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})),
 		Configure: func(c *gossip.Config) { c.Limits.Infos, c.Limits.Bytes = 2_000_000, 2<<30 },
-	})
-	if err != nil {
+	}
+}
+
+func (w *worker) start(ctx context.Context) (err error) {
+	cfg := config("lone")
+	cfg.Store, cfg.Persist = w.store, []string{"kept:"}
+	if w.node, err = grapevine.Start(ctx, cfg); err != nil {
 		return err
 	}
 	return w.node.WaitRestored(ctx)
 }
 
-// stop stops the node, after checking that it has all entries.
-func (w *worker) stop() error {
+func (w *worker) join(ctx context.Context) (err error) {
+	w.joins++
+	cfg := config(fmt.Sprint("peer-", w.joins))
+	cfg.Seeds = []string{w.node.Addr()}
+	if w.peer, err = grapevine.Start(ctx, cfg); err != nil {
+		return err
+	}
+	return w.peer.WaitCaughtUp(ctx)
+}
+
+// stop stops *node and sets it to nil, after checking that it has all entries.
+func (w *worker) stop(node **grapevine.Node) error {
 	have := 0
-	for range w.node.Infos("kept:") {
+	for range (*node).Infos("kept:") {
 		have++
 	}
 	if have != w.entries {
 		return fmt.Errorf("the node has %d entries, want %d", have, w.entries)
 	}
-	err := w.node.Close()
-	w.node = nil
+	err := (*node).Close()
+	*node = nil
 	runtime.GC() // the next start must not pay for this node's garbage
 	return err
 }
