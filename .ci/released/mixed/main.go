@@ -85,6 +85,7 @@ func run(releasedDir, currentDir string, opts *options) error {
 		"rolling upgrade of servers that adds keys": with("server", replaceServers(nil, []string{withKey, withPlaintext}, []string{withKey})),
 
 		"store":                              with("node", (*cluster).reopen),
+		"store with a narrow list":           with("node", (*cluster).widen),
 		"idle":                               with("node", (*cluster).idle),
 		"bulk":                               with("node", (*cluster).bulk),
 		"query":                              with("node", (*cluster).query),
@@ -111,6 +112,7 @@ func run(releasedDir, currentDir string, opts *options) error {
 	if !opts.short {
 		deploys["presence during deploys"] = with("presence", (*cluster).compareDeploys)
 		deploys["rooms"] = with("rooms", (*cluster).upgradeRooms)
+		scenarios["long absence"] = with("node", (*cluster).outlastRelease)
 		scenarios["rate limit"] = with("limiter", (*cluster).shareLimit)
 		scenarios["rate limit of many tenants"] = with("limiter", (*cluster).shareManyTenants)
 		for dialer, holderDials := range map[string]bool{"peer": false, "holder": true} {

@@ -1,13 +1,14 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"time"
 )
 
 const (
 	tombstoneTTL = 2 * time.Second
-	aged         = tombstoneTTL + 2*time.Second // age at which a tombstone no longer blocks a versioned write
+	aged         = tombstoneTTL + 2*time.Second // age at which a tombstone no longer blocks a versioned write of the release
 	tombstones   = 200
 )
 
@@ -74,6 +75,82 @@ func (c *cluster) reopen(released, current string, step func(string, ...any)) er
 	}
 	step("the current build has all %d entries after two starts", len(c.want))
 	return c.stopAll()
+}
+
+// widen upgrades two nodes that have persisted only a job queue, and have evicted most of its tombstones. They then persist everything,
+// and must neither lose the older entries outside of the queue nor take them for deleted.
+func (c *cluster) widen(released, current string, step func(string, ...any)) error {
+	const budget = "TOMBSTONES=20"
+	c.env = []string{budget, "KEEP=app:job:"}
+	if err := errors.Join(c.start(1, released), c.start(2, released), c.write(1, "routes", infos)); err != nil {
+		return err
+	}
+	for i := range tombstones {
+		key := fmt.Sprint("app:job:", i)
+		if err := errors.Join(c.putBy(1, "set", key, "v"), c.agree()); err != nil {
+			return err
+		}
+		if i%10 == 0 {
+			continue
+		}
+		if err := errors.Join(c.drop(1, key), c.agree()); err != nil {
+			return err
+		}
+	}
+
+	c.env = []string{budget, "KEEP="}
+	for id := 1; id <= 2; id++ {
+		if err := inOrder(func() error { return c.stop(id, false) }, func() error { return c.start(id, current) }, c.agree); err != nil {
+			return fmt.Errorf("upgrade node %d: %w", id, err)
+		}
+	}
+	if err := c.stopAll(); err != nil {
+		return err
+	}
+	c.nodes = nil
+	if err := inOrder(func() error { return c.start(1, current) }, c.agree); err != nil {
+		return fmt.Errorf("start node 1 alone: %w", err)
+	}
+	step("after the upgrade and a full restart, one store has all %d entries", len(c.want))
+	return c.stopAll()
+}
+
+// outlastRelease deletes keys while a node of the release is down, so that their tombstones are exposed. Another node of the release
+// garbage-collects those after 30 times tombstoneTTL. The current node keeps them without sending them again and again, and
+// the keys are deleted on all three when the absent node returns with them.
+func (c *cluster) outlastRelease(released, current string, step func(string, ...any)) error {
+	const deleter, absent = 2, 3
+	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
+	if err := errors.Join(c.start(1, released), c.start(deleter, current), c.start(absent, released)); err != nil {
+		return err
+	}
+	for i := range tombstones + 1 {
+		if err := c.putBy(1, "set", key(1, "token", i), "v"); err != nil {
+			return err
+		}
+	}
+	if err := inOrder(c.agree, func() error { return c.stop(absent, false) }); err != nil {
+		return err
+	}
+	delete(c.nodes, absent)
+	for i := range tombstones {
+		if err := c.drop(deleter, key(1, "token", i)); err != nil {
+			return err
+		}
+	}
+	if err := c.agree(); err != nil {
+		return err
+	}
+
+	time.Sleep(30*tombstoneTTL + aged)
+	if err := c.awaitSilence(step); err != nil {
+		return err
+	}
+	// The new entry shows when the node has caught up.
+	if err := errors.Join(c.put(deleter, "app:later", "v"), c.start(absent, released), c.agree()); err != nil {
+		return fmt.Errorf("after the node has returned: %w", err)
+	}
+	return inOrder(func() error { return c.awaitSilence(step) }, c.agree, c.stopAll)
 }
 
 // idle checks that a cluster of one node of the release and two current nodes stops exchanging data once its

@@ -5,7 +5,7 @@
 //
 // If $TOMBSTONE_TTL is set, it overrides Timers.TombstoneTTL. If $DIAL_ONLY is set, so is Config.DialOnly. If $ZONES is
 // set, Config.Zone depends on whether the ID is odd. $TOMBSTONES sets Limits.Tombstones.
-// If $SEEDS_ONLY is set, the node dials only its seeds.
+// If $SEEDS_ONLY is set, the node dials only its seeds. $KEEP replaces Config.KeepInfos, with an empty list if its value is empty.
 package main
 
 import (
@@ -62,6 +62,9 @@ func run(args []string) error {
 		ClusterID: "released", NodeID: gossip.NodeID(id), Transport: t, Resolvers: seeds, Store: store,
 		Name: "node " + args[0], KeepInfos: []string{"app:"}, DialOnly: os.Getenv("DIAL_ONLY") != "",
 		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)).With("id", id),
+	}
+	if text, ok := os.LookupEnv("KEEP"); ok {
+		cfg.KeepInfos = strings.Fields(text)
 	}
 	if os.Getenv("ZONES") != "" {
 		cfg.Zone = fmt.Sprint("zone-", id%2)
