@@ -148,6 +148,7 @@ func (f *fleet) copyDisk(m move, r *rand.Rand) {
 	f.crashAndRestart(s, m, func() {
 		f.logf("%s gets the copy of its disk", name)
 		s.name, s.disk = name, snapshot
+		f.hadOutdatedDisk = true
 	})
 	f.awaitReady(s)
 }

@@ -66,6 +66,7 @@ type ledger struct {
 	closing             bool          // all pods are shutting down, so nothing is owed
 	reachedLimit        bool          // a write was refused, or a pod reported that it is missing entries
 	hadOutage           bool
+	hadOutdatedDisk     bool // a pod has restarted from an old copy of its disk
 	hadBrokenPod        bool // discovery has listed a pod that did not run
 
 	stored     map[*disk][]*fact // the entries that are certainly on each disk, unless superseded
@@ -184,7 +185,7 @@ func (f *fleet) hasEvicted() bool {
 			return false
 		}
 		s := p.node.Status()
-		return p.node.Stats().TombstonesEvicted > 0 || s.Tombstones >= s.TombstonesLimit
+		return p.node.Stats().TombstonesEvicted > 0 || f.hadOutdatedDisk && s.Tombstones >= s.TombstonesLimit
 	})
 }
 

@@ -61,7 +61,8 @@
 //     A pod that loses a peer while it is catching up, and has no other ready peer, may take another minute.
 //   - If Shutdown returns nil on a pod that lists a member that is not draining, another pod has its writes.
 //   - Anything else that was acknowledged is lost only together with the last pod that had a copy. A deletion may
-//     also be undone once a pod has reported that it evicted tombstones, or has filled its budget for them.
+//     also be undone once a pod has reported that it evicted tombstones. After a start from an outdated copy of a disk,
+//     a full budget for tombstones is enough.
 //   - A handler runs at most once per request, on the member that was called, and never if the error says that the call
 //     is safe to repeat. No call finds a member without its handler.
 //   - A subscriber receives each event at most once and in its sender's order, and a gap in place of those that it
