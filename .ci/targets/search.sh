@@ -78,7 +78,7 @@ replacements() { GRAPEVINE_REPLACEMENTS=$(portion 5000),$seed GOGC=400 go test -
 
 # absences deletes ten times the tombstone budget while a node is absent, in 2,000 histories.
 absences() {
-	GRAPEVINE_ABSENCES=$(portion 2000),$seed GOGC=400 go test -count=1 -v -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest |
+	GRAPEVINE_ABSENCES=$(portion 2000),$seed GOGC=400 go test -count=1 -cpu=1 -v -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest |
 		grep -Ev '^(=== | +--- PASS)'
 }
 

@@ -73,6 +73,27 @@ func (d *fullDisk) Put(ctx context.Context, key string, value []byte) error {
 	return d.Store.Put(ctx, key, value)
 }
 
+// TestStoreKeepsKeys restarts a node that has --store, with and without --keep.
+func TestStoreKeepsKeys(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	for keep, want := range map[string]int{"": 0, "--keep=flag:": 0, "--keep=config:": 3, "--keep=-": 3} {
+		args := []string{"--cluster=test", "--name=a", "--listen=" + hosts[0] + ":0", "--store=" + filepath.Join(t.TempDir(), "store")}
+		a := newProcess(t, "a", append(args, strings.Fields(keep)...)...)
+		a.start()
+		a.want("", "put", "flag:pay", "on")
+		if out, code := a.run("put", "--stored", "flag:ship", "on"); (code == 0) != (want == 0) {
+			t.Errorf("with %q, put --stored: exit status %d, %q", keep, code, out)
+		}
+		a.stop(syscall.SIGTERM)
+		a.start()
+		if out, code := a.run("get", "flag:pay"); code != want {
+			t.Errorf("with %q, get after a restart: exit status %d, %q, want %d", keep, code, out, want)
+		}
+		a.stop(syscall.SIGTERM)
+	}
+}
+
 // TestStoredWriteOnFullDisk runs "put --stored" against a full disk. The write must still take effect in memory, and the node
 // must report why it was not stored.
 func TestStoredWriteOnFullDisk(t *testing.T) {

@@ -1,6 +1,7 @@
 package deletiontest
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/counter"
 )
 
 // leaveBehind starts both pods, stops old, and then deletes the revoked key on fresh.
@@ -40,6 +42,19 @@ func TestReturningNode(t *testing.T) {
 			old.close()
 		}
 		fresh.wantServing(valid)
+	})
+}
+
+// Only the absent node persists anything, in a real directory. The other one is alone while it forgets.
+func TestReturningDirectory(t *testing.T) {
+	forEachLoss(t, func(w *world, forget func(*pod)) {
+		fresh, old := w.diskless("fresh"), w.diskless("old")
+		old.dir, old.persist = w.TempDir(), []string{"token:"}
+		leaveBehind(w, fresh, old)
+		forget(fresh)
+		w.check(old.try())
+		w.wantDeleted(fresh, old)
+		old.wantServing(valid)
 	})
 }
 
@@ -137,6 +152,29 @@ func TestLongSplit(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A node that is cut off keeps adding to a counter that has been deleted. It publishes its total with versioned writes.
+func TestDeletedCountStaysDeleted(t *testing.T) {
+	forEachLoss(t, func(w *world, forget func(*pod)) {
+		a, b := w.pod("a"), w.pod("b")
+		w.start(a, b)
+		onA, errA := counter.New(a.Gossip, "hits")
+		onB, errB := counter.New(b.Gossip, "hits")
+		w.check(errors.Join(errA, errB))
+		onB.Add(100)
+		time.Sleep(5 * time.Second)
+		w.isolate(b)
+		w.check(onA.Delete(w.Context()))
+		forget(a)
+		onB.Add(3)
+		time.Sleep(5 * time.Second)
+		w.net.Heal()
+		time.Sleep(3 * time.Minute)
+		if onA.Value() != 3 || onB.Value() != 3 {
+			w.Errorf("the counts are %d and %d, want the 3 that were added after the deletion", onA.Value(), onB.Value())
+		}
+	})
 }
 
 // A program loads its file again. Only Repair restores the key, and only if the deletion is older than TombstoneTTL.

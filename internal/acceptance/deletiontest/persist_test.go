@@ -13,6 +13,27 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 )
 
+func TestDirKeepsEntries(t *testing.T) {
+	dir := t.TempDir()
+	inWorld(t, nil, func(w *world) {
+		a := w.diskless("a")
+		a.dir = dir
+		w.check(a.try())
+		a.put("flag:pay")
+		hits, err := counter.New(a.Gossip, "hits")
+		w.check(err)
+		hits.Add(3)
+		w.check(a.Shutdown(w.Context()))
+
+		w.check(a.try())
+		hits, err = counter.New(a.Gossip, "hits")
+		w.check(err)
+		if !a.has("flag:pay") || hits.Value() != 3 {
+			w.Errorf("after a clean restart, the node has the flag: %t, and the count is %d; want true and 3", a.has("flag:pay"), hits.Value())
+		}
+	})
+}
+
 func TestWhatIsPersisted(t *testing.T) {
 	keys := []string{"flag:pay", "block:ann", "ratelimit:user:7", "-flag"}
 	for _, tt := range []struct {

@@ -12,8 +12,12 @@ import (
 )
 
 const (
-	searchBudget = 20                             // Limits.Tombstones in the search
+	searchBudget = 10                             // Limits.Tombstones in the search
 	searchPace   = 5 * time.Minute / searchBudget // the time between two jobs
+
+	// searchTTL is the TombstoneTTL of every other history, so that tombstones age during the jobs. A much shorter one would make the
+	// search slow, because a node checks its store 48 times per TombstoneTTL.
+	searchTTL = 20 * time.Minute
 )
 
 // TestAbsences plays random histories of four pods: writes, deletions, stops, crashes, splits and scaling to zero. At some point
@@ -34,7 +38,7 @@ func TestAbsences(t *testing.T) {
 		configure := func(c *gossip.Config) {
 			c.Limits.Tombstones = searchBudget
 			if seed%2 == 0 {
-				c.Timers.TombstoneTTL = time.Minute // the tombstones age during the history
+				c.Timers.TombstoneTTL = searchTTL
 			}
 		}
 		isOK := t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -241,7 +245,7 @@ func (h *history) workDuringAbsence() {
 		worker.put(key)
 		time.Sleep(searchPace)
 		worker.delete(key)
-		switch other := h.pods[order[2+h.rng.IntN(2)]]; h.rng.IntN(100) {
+		switch other := h.pods[order[2+h.rng.IntN(2)]]; h.rng.IntN(5 * searchBudget) { // each event happens twice on average
 		case 0:
 			h.remove(worker)
 		case 1:

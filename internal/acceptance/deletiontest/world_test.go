@@ -62,7 +62,8 @@ type pod struct {
 	*grapevine.Node
 	w         *world
 	name      string
-	disk      *disk // nil for a pod that persists nothing
+	disk      *disk  // nil for a pod that persists nothing, or that has a dir
+	dir       string // Config.Dir
 	persist   []string
 	skew      time.Duration
 	configure func(*gossip.Config)
@@ -86,7 +87,7 @@ func (w *world) diskless(name string) *pod {
 func (p *pod) try() error {
 	w := p.w
 	cfg := grapevine.Config{
-		Cluster: "shop", Name: p.name, Transport: w.net.Listen(p.name), WaitReady: w.waitReady, Setup: p.setup,
+		Cluster: "shop", Name: p.name, Transport: w.net.Listen(p.name), WaitReady: w.waitReady, Setup: p.setup, Dir: p.dir,
 		Logger: slog.New(slog.NewTextHandler(&p.log, &slog.HandlerOptions{Level: slog.LevelWarn})),
 		Configure: func(c *gossip.Config) {
 			c.Seed = uint64(gossip.MakeNodeID(p.name))
@@ -103,8 +104,9 @@ func (p *pod) try() error {
 	if w.seeds == nil {
 		cfg.Resolvers = []resolver.Resolver{w.net.Resolver()}
 	}
+	cfg.Persist = p.persist
 	if p.disk != nil {
-		cfg.Store, cfg.Persist = p.disk, p.persist
+		cfg.Store = p.disk
 	}
 	if skew := p.skew; skew != 0 {
 		cfg.Clock = clock.From(func() time.Time { return time.Now().Add(skew) }, time.AfterFunc)
