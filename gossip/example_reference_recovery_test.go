@@ -21,7 +21,7 @@ func checkStore(ctx context.Context, node *grapevine.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	opts := &gossip.WriteOptions{Stored: true, TTL: time.Minute}
-	if err := node.Put(ctx, "config:store-check", nil, opts); err != nil { // Use a prefix from Config.Persist.
+	if err := node.Put(ctx, "config:store-check", nil, opts); err != nil { // Config.Persist, if set, must cover the key.
 		return err
 	}
 	return node.Status().StoreError

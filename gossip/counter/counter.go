@@ -87,7 +87,7 @@ func (c *Counter) Err() error { return hook.Of(c.g).Tallies.Refusal(c.own.Key())
 //
 // If another node is cut off during the deletion, the additions that it makes afterward are kept, provided that it
 // is still running when the partition heals. It may lose the earliest of them if it has published its share more
-// than 30 times. The deleted count can come back if the partition outlasts [gossip.Timers.TombstoneTTL], or if a
+// than 30 times. The deleted count can come back if its tombstones are evicted (see [gossip.Limits.Tombstones]), or if a
 // share is younger than the difference between the two nodes' clocks.
 //
 // Delete blocks until this node has accepted the deletions, and returns the errors of [gossip.Gossip.Delete]. After an
