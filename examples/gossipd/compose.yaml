@@ -4,7 +4,7 @@
 x-node: &node
   image: gossipd
   pull_policy: never # service "one" builds the image
-  command: "run --strict --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --keep config: --shared-keys /run/secrets/shared.key"
+  command: "run --strict --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --shared-keys /run/secrets/shared.key"
   secrets: [shared.key]
   networks:
     default:

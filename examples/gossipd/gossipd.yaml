@@ -20,7 +20,7 @@ seeds:
   # - file=/etc/gossipd.seeds
 
 store: /var/lib/gossipd   # a directory used only by this node
-keep: ["config:"]         # persist only the keys with these prefixes
+# keep: ["config:"]       # persist only the keys with these prefixes, instead of all
 
 # Deletions are retained until they exceed max-tombstones. Use the same values on all nodes.
 # tombstone-ttl: 1d

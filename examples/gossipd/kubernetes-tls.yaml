@@ -111,7 +111,6 @@ spec:
             - --listen=:7946
             - --seeds=gossipd:7946
             - --store=/data/store
-            - "--keep=config:"
             - --metrics=:9946
             # - --bootstrap # chooses availability: a pod that reaches no other becomes ready without their data
             - --tls-server-name=gossipd # the name in every node's certificate

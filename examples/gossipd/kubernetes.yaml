@@ -70,7 +70,6 @@ spec:
             - --listen=:7946
             - --seeds=gossipd:7946
             - --store=/data/store
-            - "--keep=config:"
             - --metrics=:9946
             # - --bootstrap # chooses availability: a pod that reaches no other becomes ready without their data
             - --shared-keys=/keys/shared.key

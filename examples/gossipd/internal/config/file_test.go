@@ -143,7 +143,7 @@ func TestSampleConfigFile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := strings.NewReplacer("# tls", "tls", "# -", "-").Replace(string(sample)) // uncomment the optional settings
+	all := strings.NewReplacer("# tls", "tls", "# keep", "keep", "# -", "-").Replace(string(sample)) // uncomment the optional settings
 	const want = "cluster=demo keep=config: listen=10.0.0.1:7946 name=web-1 " +
 		"seeds=10.0.0.1:7946,gossip.example:7946,srv=_gossip._tcp.example,file=/etc/gossipd.seeds shared-keys=/etc/gossipd/shared.key " +
 		"store=/var/lib/gossipd strict=true " +

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // TestRetention checks that the status has the retention only if evictions limit it.
@@ -60,12 +61,14 @@ func TestRetention(t *testing.T) {
 	})
 }
 
-// An import restores a key that was deleted more than --tombstone-ttl ago, although an ordinary versioned write does not.
+// An import restores a key that was deleted more than --tombstone-ttl ago, although an ordinary versioned write does not. A member
+// that has just become unreachable does not prevent that.
 func TestImportRestoresOldDeletions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, nil)
 		configure := func(s *Server) { s.Config.Timers.TombstoneTTL = time.Minute }
 		d, peer := startDaemon(t, network, "a", configure), startDaemon(t, network, "b", configure)
+		lost := startDaemon(t, network, "c", configure)
 		const old = maxDeletedEntries + 10
 		var backup strings.Builder
 		written := time.Now().Truncate(time.Second)
@@ -80,21 +83,26 @@ func TestImportRestoresOldDeletions(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		settle()
+		network.Partition([]transport.Addr{lost.Config.Transport.Addr()})
 		w := httptest.NewRecorder()
 		d.handler().ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/backup", strings.NewReader(backup.String())))
 		var done api.Imported
 		if err := json.Unmarshal(w.Body.Bytes(), &done); err != nil || done.Written != old || done.Deleted != 1 {
 			t.Fatalf("the import returns %s, want %d keys written, and 1 that stays deleted", w.Body, old)
 		}
-		time.Sleep(time.Second)
-		restored := 0
-		for _, info := range peer.Node.Infos("flag:") {
-			if info.Stamp.Equal(written) {
-				restored++
+		network.Heal()
+		time.Sleep(time.Minute)
+		for _, other := range []*daemon{peer, lost} {
+			restored := 0
+			for _, info := range other.Node.Infos("flag:") {
+				if info.Stamp.Equal(written) {
+					restored++
+				}
 			}
-		}
-		if restored != old {
-			t.Errorf("the peer has %d keys with their original time, want %d", restored, old)
+			if restored != old {
+				t.Errorf("%s has %d keys with their original time, want %d", other.Config.Name, restored, old)
+			}
 		}
 	})
 }
