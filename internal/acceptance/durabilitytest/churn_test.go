@@ -66,8 +66,8 @@ func TestChurnDoesNotBringBackADeletedKey(t *testing.T) {
 	}
 }
 
-// The keys differ only in words with digits, which the node takes for identifiers, so only the setting keeps the flag deleted. One
-// node with the setting is enough, once the others can reach it.
+// All tombstones are exposed, and the keys differ only in words with digits, which the node takes for identifiers. Only the setting
+// therefore keeps the flag deleted. One node with the setting is enough, once the others can reach it.
 func TestProtectedDeletionHoldsAgainstAbsentNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("skipped with -short: simulates long periods or many writes")
@@ -80,7 +80,7 @@ func TestProtectedDeletionHoldsAgainstAbsentNode(t *testing.T) {
 				c.stop(2)
 				c.delete(0, "config:1:flag1")
 				for round := range 6 {
-					c.churn(round%2, fmt.Sprint("config:", round, ":job"), 60, gossip.WriteOptions{})
+					c.churnExposed(round%2, fmt.Sprint("config:", round, ":job"), 60)
 					c.RunFor(9 * hour)
 					if round == 3 {
 						c.restart(0, 1)
@@ -93,7 +93,7 @@ func TestProtectedDeletionHoldsAgainstAbsentNode(t *testing.T) {
 				}
 				c.want("config:1:flag1", c.get(0, "config:1:flag1"))
 			}, func(i int, cfg *gossip.Config) {
-				cfg.Limits.Tombstones = 100
+				cfg.Limits.Tombstones = 12 // room for 96 exposed tombstones
 				if slices.Contains(protectors, i) {
 					cfg.ProtectDeletions = []string{"config:*:flag"}
 				}

@@ -82,7 +82,10 @@ func (r *restart) startPeer() {
 
 // start runs the node on its store.
 func (r *restart) start(cfg gossip.Config) {
-	cfg.Store, cfg.KeepInfos = r.store, []string{"-"} // the node has an entry only if it has joined
+	cfg.Store = r.store
+	if cfg.KeepInfos == nil {
+		cfg.KeepInfos = []string{"-"} // the node has an entry only if it has joined
+	}
 	r.log = nodetest.RecordLog(&cfg)
 	r.node, r.stop = nodetest.Run(r.t, cfg)
 }
