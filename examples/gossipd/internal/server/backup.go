@@ -256,7 +256,8 @@ func openBackup(body io.Reader) (*bufio.Reader, error) {
 
 // restoreOne writes one backup entry and increments the counter in "done" that matches the outcome. If isNew is
 // true, the entry is written with the current time. Otherwise it keeps its original timestamp, so that it cannot
-// replace a newer value. An entry that loses to a deletion goes to later, and is counted by restoreDeleted.
+// replace a newer value. An entry that may lose to an old deletion, here or on an absent node, goes to later, and is counted by
+// restoreDeleted.
 func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew, isForgotten bool, later *deletedEntries, done *api.Imported) error {
 	now := time.Now()
 	if !line.Expires.IsZero() && !line.Expires.After(now) {
@@ -297,7 +298,7 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew, isForgo
 	// request is blocked at the same moment, the entry may be counted by mistake.
 	isBlocked := s.Node.Stats().VersionsBlocked > blocked
 	switch {
-	case outcome == entryWritten:
+	case outcome == entryWritten && now.Sub(info.Stamp) <= cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL):
 		countWritten(done, isForgotten)
 		return nil
 	case outcome == entrySuperseded:

@@ -12,7 +12,7 @@ import (
 // maxDeletedEntries and maxDeletedBytes bound the entries that an import repairs concurrently, and the size of their values.
 const maxDeletedEntries, maxDeletedBytes = 256, 1 << 20
 
-// deletedEntries holds the entries of a backup that have lost to a deletion. Only [gossip.WriteOptions.Repair] overrides
+// deletedEntries holds the entries of a backup that may lose to a deletion. Only [gossip.WriteOptions.Repair] overrides
 // a deletion, and each such call waits for all members. An import therefore collects the entries, so that they share that wait.
 type deletedEntries struct {
 	entries []deletedEntry

@@ -1,0 +1,169 @@
+package deletiontest
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/counter"
+)
+
+// A key is deleted on a node that does not have it, because only an absent node does.
+func TestDeletionOfUnseenKey(t *testing.T) {
+	t.Run("split", func(t *testing.T) {
+		inWorld(t, smallBudget, func(w *world) {
+			a, b, c := w.pod("a"), w.pod("b"), w.pod("c")
+			w.start(a, b, c)
+			w.isolate(c)
+			c.put(revoked)
+			time.Sleep(5 * time.Minute)
+			a.delete(revoked)
+			a.overflow()
+			w.net.Heal()
+			w.wantDeleted(a, b)
+		})
+	})
+	t.Run("only the absent node has a disk", func(t *testing.T) {
+		inWorld(t, smallBudget, func(w *world) {
+			a, c := w.diskless("a"), w.pod("c")
+			w.start(a, c)
+			a.put(revoked)
+			w.stop(c, a)
+			w.start(a)
+			a.delete(revoked)
+			a.overflow()
+			w.start(c)
+			w.wantDeleted(a)
+		})
+	})
+}
+
+// No member ever goes missing.
+func TestCountersAreNotExposed(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		a := w.diskless("a")
+		w.start(a)
+		time.Sleep(time.Minute)
+		var all []*counter.Counter
+		for i := range 9 * budget {
+			c, err := counter.New(a.Gossip, fmt.Sprint("upload", i))
+			w.check(err)
+			c.Add(1)
+			all = append(all, c)
+		}
+		time.Sleep(time.Minute)
+		for _, c := range all {
+			c.Add(1)
+		}
+		time.Sleep(time.Second)
+		for _, c := range all {
+			w.check(c.Delete(w.Context()))
+			time.Sleep(20 * time.Millisecond)
+		}
+		time.Sleep(2 * time.Minute)
+		if a.Stats().TombstonesEvicted > 0 {
+			w.Error("the node reports the eviction of tombstones that an absent node needs")
+		}
+	})
+}
+
+// The jobs come and go during the absence. Each has the version of its row in a database, which is a minute old.
+func TestVersionedJobsAreNotExposed(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		fresh, old := w.pod("fresh"), w.pod("old")
+		leaveBehind(w, fresh, old)
+		time.Sleep(10 * time.Minute)
+		for i := range 10 * budget {
+			key := fmt.Sprint("token:", i)
+			w.check(fresh.Put(w.Context(), key, nil, &gossip.WriteOptions{Version: time.Now().Add(-time.Minute)}))
+			fresh.delete(key)
+			time.Sleep(time.Second)
+		}
+		w.start(old)
+		w.wantDeleted(fresh, old)
+	})
+}
+
+func TestKindsOfDeparture(t *testing.T) {
+	for _, how := range []string{"dial-only crash", "dial-only cut", "quiet", "barred", "alone", "pair"} {
+		t.Run(how, func(t *testing.T) {
+			inWorld(t, func(c *gossip.Config) {
+				smallBudget(c)
+				if how == "quiet" {
+					c.Timers.Quiet = 2 * time.Minute
+				}
+			}, func(w *world) {
+				a, b, c := w.pod("a"), w.pod("b"), w.pod("c")
+				if how[0] == 'd' {
+					c.configure = func(c *gossip.Config) { c.DialOnly = true }
+				}
+				w.start(a, b, c)
+				a.put(revoked)
+				time.Sleep(10 * time.Minute)
+				id := c.GetNodeID()
+				switch how {
+				case "dial-only crash":
+					w.crash(c)
+				case "barred":
+					w.check(a.Bar(id, "test"))
+					time.Sleep(time.Second)
+					c.close()
+				case "alone":
+					w.isolate(a)
+				case "pair":
+					w.stop(b)
+					w.isolate(a)
+				default:
+					w.isolate(c)
+				}
+				a.delete(revoked)
+				for range 6 {
+					a.overflow()
+				}
+				w.net.Heal()
+				if how == "barred" {
+					w.check(a.Unbar(id))
+				}
+				if !c.isRunning() {
+					w.start(c)
+				}
+				w.wantDeleted(a)
+			})
+		})
+	}
+}
+
+// The node had a clock that was a year ahead when it deleted the key, long ago.
+func TestVersionAfterDeletionFromTheFuture(t *testing.T) {
+	inWorld(t, shortTTL, func(w *world) {
+		a := w.pod("a")
+		a.skew = 365 * day
+		w.start(a)
+		a.put(valid)
+		a.delete(valid)
+		w.stop(a)
+		a.skew = 0
+		w.start(a)
+		time.Sleep(7 * time.Minute)
+		w.check(a.Put(w.Context(), valid, []byte("v"), &gossip.WriteOptions{Version: time.Now()}))
+		a.wantServing(valid)
+	})
+}
+
+// A cache deletes keys that have never existed. They must neither evict the tombstone that the absent node needs, nor cause a warning.
+func TestDeletionsOfUnseenKeysLeaveRoom(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		fresh, old := w.pod("fresh"), w.pod("old")
+		leaveBehind(w, fresh, old)
+		time.Sleep(10 * time.Minute)
+		for i := range 10 * budget {
+			fresh.delete(fmt.Sprint("token:", i))
+			time.Sleep(time.Second)
+		}
+		w.start(old)
+		if w.wantDeleted(fresh, old); fresh.Stats().TombstonesEvicted > 0 {
+			w.Error("the node reports the eviction of tombstones that an absent node needs")
+		}
+	})
+}
