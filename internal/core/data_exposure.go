@@ -1,6 +1,8 @@
 package core
 
 import (
+	"slices"
+
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -10,6 +12,8 @@ import (
 // returns (rule G14). See exposed.go in package store.
 type exposure struct {
 	*env
+	suspicions *suspicions
+
 	scanAt int64 // the earliest monotonic time of the next scan
 	marked int   // number of keys marked in the current batch of inputs
 }
@@ -29,9 +33,24 @@ func (x *exposure) changed(ch Change) {
 	}
 }
 
+// mayMark reports whether a departure may yet expose the dead record rec, which must not be evicted until then. Any member may be
+// missing already. The links of this node do not show that, because the member may be the peer of other nodes only.
+func (x *exposure) mayMark(rec *Record) bool {
+	if rec.Class != store.Recent || rec.IsExposed() {
+		return false
+	}
+	return x.store.MayFindExposed(rec) || x.clusterSize() > 1 && x.now.Mono-rec.Ended(x.now.Mono) <= x.store.Blind
+}
+
 // due marks the deletions that a member may have missed before its absence was noticed. One scan serves all departures since the
 // previous scan, so a mass failure costs one scan per ping interval.
+//
+// A probe may wait for a long time, as for a member that is draining. Its suspicion would come too late to expose the first
+// deletions that the member has missed, so the wait itself counts as a departure.
 func (x *exposure) due() {
+	if slices.ContainsFunc(x.suspicions.probes, func(p pendingProbe) bool { return p.at-x.now.Mono > x.store.Blind/2 }) {
+		x.store.NoteDeparture(x.now.Mono)
+	}
 	if x.store.HasDeparture() && x.now.Mono >= x.scanAt && !x.store.HasUnmarked() {
 		x.scanAt = x.now.Mono + x.cfg.Timers.Ping
 		x.store.FindExposed()

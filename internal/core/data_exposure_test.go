@@ -199,3 +199,42 @@ func TestExposureTakesShortSteps(t *testing.T) {
 		t.Errorf("after a ping interval, %d deletions are marked, want %d", got, deletions)
 	}
 }
+
+// All peers have the tombstones, and nothing tells this node that a member elsewhere in the cluster has been cut off.
+func TestTombstonesWaitForLateSuspicion(t *testing.T) {
+	const budget = 10
+	for _, tt := range []struct {
+		isSuspected bool
+		want        int
+	}{{true, 3 * budget}, {false, budget}} {
+		w := linkedPair(func(c *core.Config) { c.Limits.Tombstones = budget })
+		w.run(100 * second)
+		for i := range 3 * budget {
+			churn(w, fmt.Sprint("job:", i))
+		}
+		w.run(29 * second)
+		if tt.isSuspected {
+			depart(w, 7)
+		}
+		w.run(3 * second)
+		if got := held(w, "job:", 3*budget); got != tt.want {
+			t.Errorf("with isSuspected = %t, the node holds %d tombstones, want %d", tt.isSuspected, got, tt.want)
+		}
+	}
+}
+
+// A draining member that refuses dials is suspected only after more than 30 ping intervals (rule F13).
+func TestLongProbeExposesTombstones(t *testing.T) {
+	d := gossippb.NodeDescriptor{NodeId: 7, Address: &gossippb.UnresolvedAddr{Network: "test", Address: "n7"}, Draining: true}
+	draining, err := d.MarshalVT()
+	if err != nil {
+		t.Fatal(err)
+	}
+	w, q := nodeThatLostMember(t)
+	q.send(frame(info(member7, 2, "node:7", string(draining), 2, hour), claim(member7, 1, 2)))
+	churn(w, "k")
+	refuseAsLeaving(t, w, q, 35*second, wire.Hello{ClusterID: "test"})
+	if r := w.nodes[1].core.Record("k"); r == nil || !r.IsExposed() {
+		t.Errorf("the node holds %s, want an exposed tombstone", show(r))
+	}
+}
