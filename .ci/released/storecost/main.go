@@ -164,9 +164,16 @@ func (p *pair) deletions(entries, turns int) {
 
 // joins measures how long a node without a store takes to catch up. Half of the given number of keys have been deleted, which is
 // within the budget for tombstones, so both builds send the same records.
+//
+// The first departure makes the current build mark the recent deletions as exposed, and store them again. That work belongs to no
+// join, so the turn that it overlaps is not recorded.
 func (p *pair) joins(keys, turns int) {
 	p.both("burst", keys)
 	p.both("delete", keys/2)
+	for range 2 {
+		p.both("join", 0)
+		p.both("leave", 0)
+	}
 	for range turns {
 		p.record(p.both("join", 0), 1)
 		p.both("leave", 0)
