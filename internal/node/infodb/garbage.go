@@ -51,8 +51,6 @@ type cohort struct {
 	Segments set   `json:"segments"`
 }
 
-func (c *collector) hasGarbage() bool { return len(c.garbage) > 0 || c.hasNewGarbage }
-
 // waiting returns the header.Waiting of the next segment.
 func (db *DB) waiting() *cohort {
 	if len(db.garbage) == 0 {
@@ -215,8 +213,6 @@ func (db *DB) deleteFirst(ctx context.Context) (ok bool) {
 	if db.store.Delete(ctx, db.garbage[0].key()) != nil {
 		return false
 	}
-	if db.garbage = db.garbage[1:]; len(db.garbage) == 0 {
-		db.spareAt = 0 // the spare may fit now
-	}
+	db.garbage = db.garbage[1:]
 	return true
 }

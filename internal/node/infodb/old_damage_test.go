@@ -54,3 +54,21 @@ func TestFailoverAfterDamageKeepsRestoredValue(t *testing.T) {
 		t.Errorf("k = %q, want restored", got)
 	}
 }
+
+// The earlier release has rewritten its log as chunks 4 and 5, and stopped after deleting chunk 1. Chunk 5 is damaged.
+func TestFailoverToChunksThatWereSkipped(t *testing.T) {
+	a, b, old := body("a", "v", 1, 0), body("b", "v", 1, 0), now.Wall-100*hour
+	c1, c2, c3 := numberedChunk(old, 2, 0, body("gone", "v", 1, 0), a), numberedChunk(old, 4, 0, body("gone", "deleted", 2, 0)), numberedChunk(old, 6, 0, b)
+	for _, c5 := range []string{numberedChunk(now.Wall, 10, 0, b), "x"} {
+		s := oldStore(t, 4, 15, "", c2, c3, numberedChunk(now.Wall, 8, 0, a), c5)
+		n := s.start(t)
+		if n.memory["gone"] != nil {
+			t.Fatal("the start has a record")
+		}
+		s.rows = oldStore(t, 1, 15, c1, c2, c3).rows
+		must(t, n.rewrite(t))
+		if got := s.values(t); got["gone"] != "" || got["a"] == "" || got["b"] == "" {
+			t.Errorf("damaged = %v: the store has %v, want a and b", c5 == "x", got)
+		}
+	}
+}

@@ -22,7 +22,6 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	}
 	hadSpare := len(db.spares) > 0
 	defer func() {
-		db.hasCompacted = err == nil || !db.hasGarbage()
 		if (hadSpare || db.isFull()) && len(db.spares) == 0 && !note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
 			db.keepSpare(ctx) // before appends take its room
 		}
@@ -63,7 +62,6 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 		if err := flush(); err != nil {
 			return err
 		}
-		db.hasCompacted = true
 		db.keepSpare(ctx)
 		w.isCompaction = false
 	}

@@ -34,8 +34,6 @@ type room struct {
 	wasFull  bool  // whether a deletion has ever cured a Put
 	fullAt   int64 // the monotonic time at which that last happened
 
-	hasCompacted bool // whether a Rewrite has done what it can since a spare was last stored or deleted
-
 	spares      []int // the sizes of the spares in the store, sorted; there is normally at most one
 	spareAt     int64 // the monotonic time before which no spare is stored, because that has failed
 	sizeAtCheck int   // the result of Size at the last Refresh
@@ -72,17 +70,21 @@ func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error
 	if db.problem != nil || len(db.garbage)+len(db.spares) == 0 {
 		return err
 	}
-	// A start that fails because the store is full cannot wait for earlyDelay, so it has to trust the wall clock.
+	db.trustWallClock()
+	return db.retryWithRoom(ctx, err, true, attempt)
+}
+
+// trustWallClock lets the time before the start count toward earlyDelay. Neither a start nor a last write can wait for that.
+func (db *DB) trustWallClock() {
 	if db.startedAt-db.writtenAt >= int64(earlyDelay) {
 		for i := 0; i < len(db.garbage) && db.garbage[i].cohort != nil; i++ {
 			db.garbage[i].replacedAt = min(db.garbage[i].replacedAt, db.clock().Mono-int64(earlyDelay))
 		}
 	}
-	return db.retryWithRoom(ctx, err, true, attempt)
 }
 
 func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, attempt func() error) error {
-	hasAny := db.hasGarbage() || mayUseSpare && len(db.spares) > 0
+	hasAny := len(db.garbage) > 0 || db.hasNewGarbage || mayUseSpare && len(db.spares) > 0
 	if !hasAny || !mayRepeat(ctx, err) || !db.relist(ctx) { // only a Put that fails after a successful List tells of no outage
 		return err
 	}
@@ -136,20 +138,20 @@ func (db *DB) wantsSpare(size int) bool {
 	return (isSmall || have > 4*max(size/spareShare, 1)) && db.clock().Mono >= db.spareAt
 }
 
-// reserve stores the spare if it is missing, before another write can take its room. If that fails, only a compaction may write. If even
-// that has not helped, there is no room left to protect, and reserve returns nil.
-func (db *DB) reserve(ctx context.Context) error {
-	if len(db.spares) > 0 || db.hasCompacted && db.clock().Mono < db.spareAt {
+// reserve stores the spare if it is missing, before a write of the given size can take its room. In a small store, a failure matters only if
+// the write is larger than the spare, and so would not fit either.
+func (db *DB) reserve(ctx context.Context, size int) error {
+	if len(db.spares) > 0 {
 		return nil
 	}
 	err := db.storeSpare(ctx)
 	for n := 1; n < maxFailures && mayRepeat(ctx, err); n++ {
 		err = db.storeSpare(ctx)
 	}
-	if db.hasCompacted {
-		return nil
+	if db.needsWholeSpare() || size >= db.spareSize(db.Size()) {
+		return err
 	}
-	return err
+	return nil
 }
 
 // keepSpare stores a spare of the right size, if it can, and deletes the others.
@@ -171,7 +173,7 @@ func (db *DB) storeSpare(ctx context.Context) error {
 			db.spareAt = db.clock().Mono + int64(garbageDelay)
 			return err
 		}
-		db.spares, db.hasCompacted = append(db.spares, want), false
+		db.spares = append(db.spares, want)
 	}
 	db.deleteSpares(ctx, want)
 	if len(db.spares) > min(want, 1) {
@@ -188,7 +190,7 @@ func (db *DB) deleteSpares(ctx context.Context, keep int) bool {
 	})
 	slices.Sort(db.spares)
 	if len(db.spares) < before {
-		db.spareAt, db.hasCompacted = 0, false
+		db.spareAt = 0
 	}
 	return len(db.spares) < before
 }

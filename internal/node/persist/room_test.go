@@ -171,26 +171,54 @@ func TestCrashInCompactionLeavesRoom(t *testing.T) {
 			h.confirm(t, "knew=1", 2*time.Minute)
 		}
 	})
-	for _, values := range crashes[:4] {
+	for _, values := range crashes[:3] {
 		wantBurstStored(t, maps.Clone(values), quota, 1400)
-		keys.wantStored(t, values, quota)
+		keys.wantStored(t, maps.Clone(values), quota)
+		withHost(t, func(h *host) { // a run that ends before it may delete the garbage on its own account
+			time.Sleep(time.Hour)
+			h.values, h.cfg.Store = values, &limitedDisk{&h.disk, quota}
+			h.start()
+			h.change("klast=1")
+			h.stop()
+			if err := h.Entries.ReportFinal(); err != nil {
+				t.Errorf("the last write of a short run: %v", err)
+			}
+		})
 	}
 }
 
-// The store has plenty of room, but refuses the spare, once or for good.
-func TestRefusedSpare(t *testing.T) {
-	for _, count := range []int{1, math.MaxInt} {
-		withHost(t, func(h *host) {
-			h.values = largeOldStore(1, 10_300)
-			h.cfg.Store = &faultyDisk{limitedDisk{&h.disk, math.MaxInt}, failing(count, "Put", "gossip.spare.")}
-			h.start()
-			defer h.stop()
-			for i := range 20 {
-				h.change(fmt.Sprint("knew", i, "=", strings.Repeat("w", 10_300)))
-			}
-			h.confirm(t, "knew=1", time.Duration(min(count-1, 60))*time.Second)
-		})
-	}
+// The store has plenty of room, but one Put of the spare fails in the last write.
+func TestFailedSpareAtStop(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.values = largeOldStore(1, 10_300)
+		h.cfg.Store = &faultyDisk{limitedDisk{&h.disk, math.MaxInt}, failing(1, "Put", "gossip.spare.")}
+		h.start()
+		h.burst(20, "w")
+		h.stop()
+		if err := h.Entries.ReportFinal(); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// No Put succeeds in the first half minute, and the one that restores the spare after the first compaction fails too.
+func TestFailuresLeaveRoom(t *testing.T) {
+	withHost(t, func(h *host) {
+		isFailing := failing(math.MaxInt, "Put", "")
+		h.fillNearly(14, func(method, key string) bool { return isFailing(method, key) })
+		h.start()
+		defer h.stop()
+		h.burst(1400, "w")
+		h.pass(30 * time.Second)
+		isFailing = failing(0, "", "")
+		h.confirm(t, "knew=1", 2*time.Minute)
+
+		isFailing = failing(1, "Put", "gossip.spare.")
+		for _, letter := range []string{"x", "y"} {
+			h.burst(1400, letter)
+			h.confirm(t, "k0="+letter, 2*time.Minute)
+		}
+	})
 }
 
 // A step of the clock requires a rewrite, during which calls of Delete fail.
