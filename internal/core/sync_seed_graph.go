@@ -72,7 +72,7 @@ func (u *catchUp) followsSeeds() bool { return u.cfg.NamesSeeds && !u.waivesSeed
 func (u *catchUp) nameSeeds() {
 	var named seedList
 	// The list of a dial-only node would be taken for its hubs, and such a node is not a seed of any other.
-	if (u.seedsFoundAt != 0 || u.keepsList()) && u.followsSeeds() && !u.cfg.DialOnly && u.findsNoneReady() {
+	if (u.seedsFoundAt != 0 || u.keepsList()) && u.followsSeeds() && !u.cfg.DialOnly && u.findsNoneReady() && u.hasProbedPeers() {
 		if u.seedsFoundAt != 0 {
 			u.listed = u.ownSeeds()
 		}
@@ -89,6 +89,15 @@ func (u *catchUp) nameSeeds() {
 		}
 	}
 	u.ownInfos.setSeeds(named)
+}
+
+// hasProbedPeers reports whether the peers of the node's previous run have had time to answer. The first call starts that time.
+// A node in its first run does not settle, so it would otherwise act on the list before they have answered.
+func (u *catchUp) hasProbedPeers() bool {
+	if u.namesAt == 0 {
+		u.namesAt = u.now.Mono + settlePings*u.cfg.Timers.Ping
+	}
+	return u.isFirstRun || u.now.Mono >= u.namesAt
 }
 
 // keepsList reports whether the node has named a list, and its resolvers have not responded in full since, or returned a further seed.

@@ -306,6 +306,8 @@ func (r *Finder) sendResolved() {
 	named := slices.DeleteFunc(slices.Clone(addrs), func(a wire.Addr) bool { return a == own || a.Address == "" })
 	names, isKnown := r.names()
 	isHeld := r.cfg.Found(names, named, isKnown)
+	// A list from before SetResolvers says nothing about the seeds of a new resolver that has never succeeded.
+	isHeld = isHeld || slices.ContainsFunc(r.all, func(s *resolverState) bool { return !s.succeeded })
 	r.formerPeers = nil
 	if len(named) == 0 {
 		var isAsking bool
