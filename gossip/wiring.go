@@ -212,13 +212,12 @@ func (l *loop) initEntries() {
 	l.hider = announce.NewHider(announced)
 
 	l.tallies = tally.NewWriter(tally.WriterConfig{
-		TombstoneTTL: g.cfg.Timers.TombstoneTTL,
-		MaxTTL:       maxFiniteTTL,
-		Jobs:         l.jobs,
-		Records:      g.records,
-		Shares:       &g.owned.shares,
-		HasLeft:      &g.commands.left,
-		Correction:   &g.stamps.correction,
+		MaxTTL:     maxFiniteTTL,
+		Jobs:       l.jobs,
+		Records:    g.records,
+		Shares:     &g.owned.shares,
+		HasLeft:    &g.commands.left,
+		Correction: &g.stamps.correction,
 	})
 
 	l.upkeep = upkeep{

@@ -241,3 +241,46 @@ func TestEvictionOfExposedTombstonesIsReported(t *testing.T) {
 		w.wantDeleted(fresh, old)
 	})
 }
+
+// The node restarts with a clock that is behind, and loads its file again.
+func TestSlowClockRestoresNoKey(t *testing.T) {
+	inWorld(t, func(c *gossip.Config) { c.Timers.TombstoneTTL = 10 * time.Minute }, func(w *world) {
+		a, b := w.pod("a"), w.diskless("b")
+		w.start(a)
+		at := time.Now()
+		w.check(a.Put(w.Context(), revoked, nil, &gossip.WriteOptions{Version: at}))
+		time.Sleep(time.Minute)
+		a.delete(revoked)
+		time.Sleep(30 * time.Minute)
+		b.skew = -31 * time.Minute // as in a snapshot that was taken before the deletion
+		w.start(b)
+		w.check(b.Put(w.Context(), revoked, nil, &gossip.WriteOptions{Version: at}))
+		w.wantDeleted(a)
+	})
+}
+
+// A counter is deleted while a node that has added to it is away. That node then adds again.
+func TestCounterAfterOldDeletion(t *testing.T) {
+	inWorld(t, shortTTL, func(w *world) {
+		a, b := w.pod("a"), w.pod("b")
+		w.start(a, b)
+		ca, err := counter.New(a.Gossip, "n")
+		w.check(err)
+		cb, err := counter.New(b.Gossip, "n")
+		w.check(err)
+		cb.Add(1)
+		time.Sleep(5 * time.Second)
+		w.isolate(b)
+		w.check(ca.Delete(w.Context()))
+		time.Sleep(3 * time.Minute)
+		cb.Add(10)
+		time.Sleep(time.Minute)
+		w.net.Heal()
+		time.Sleep(2 * time.Minute)
+		cb.Add(100)
+		time.Sleep(time.Minute)
+		if ca.Value() < 110 {
+			w.Errorf("the counter is %d, but 110 were added after the deletion", ca.Value())
+		}
+	})
+}

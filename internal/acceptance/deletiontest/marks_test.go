@@ -135,7 +135,7 @@ func TestKindsOfDeparture(t *testing.T) {
 }
 
 // The node had a clock that was a year ahead when it deleted the key, long ago.
-func TestVersionAfterDeletionFromTheFuture(t *testing.T) {
+func TestRepairAfterDeletionFromTheFuture(t *testing.T) {
 	inWorld(t, shortTTL, func(w *world) {
 		a := w.pod("a")
 		a.skew = 365 * day
@@ -146,7 +146,7 @@ func TestVersionAfterDeletionFromTheFuture(t *testing.T) {
 		a.skew = 0
 		w.start(a)
 		time.Sleep(7 * time.Minute)
-		w.check(a.Put(w.Context(), valid, []byte("v"), &gossip.WriteOptions{Version: time.Now()}))
+		w.check(a.Put(w.Context(), valid, []byte("v"), &gossip.WriteOptions{Version: time.Now(), Repair: true}))
 		a.wantServing(valid)
 	})
 }
@@ -165,5 +165,98 @@ func TestDeletionsOfUnseenKeysLeaveRoom(t *testing.T) {
 		if w.wantDeleted(fresh, old); fresh.Stats().TombstonesEvicted > 0 {
 			w.Error("the node reports the eviction of tombstones that an absent node needs")
 		}
+	})
+}
+
+// The value is written beyond a split, and arrives from the disk of a node that has restarted.
+func TestRepublishedValueIsExposed(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		a, c, d := w.pod("a"), w.pod("c"), w.pod("d")
+		w.start(a, c, d)
+		w.stop(c, d)
+		w.isolate(a)
+		time.Sleep(time.Minute)
+		c.configure = func(c *gossip.Config) { c.Resolvers = nil }
+		w.start(c)
+		w.seeds = []string{"c"}
+		w.start(d)
+		w.seeds, c.configure = nil, nil
+		c.put(revoked)
+		w.stop(c, d)
+		time.Sleep(5 * time.Minute)
+		w.net.Heal()
+		w.start(d)
+		time.Sleep(5 * time.Minute)
+		a.wantServing(revoked)
+		a.delete(revoked)
+		a.overflow()
+		time.Sleep(time.Minute)
+		w.stop(d)
+		w.start(c)
+		time.Sleep(time.Minute)
+		w.wantDeleted(a)
+	})
+}
+
+// This is like TestDeletionOfUnseenKey, but the deleting node still has a dead record from an earlier use of the key.
+func TestDeletionOfReusedKey(t *testing.T) {
+	for _, how := range []string{"deleted", "expired"} {
+		t.Run(how, func(t *testing.T) {
+			inWorld(t, smallBudget, func(w *world) {
+				a, b, c := w.pod("a"), w.pod("b"), w.pod("c")
+				w.start(a, b, c)
+				time.Sleep(time.Minute)
+				if how == "deleted" {
+					a.put(revoked)
+					a.delete(revoked)
+				} else {
+					w.check(a.Put(w.Context(), revoked, nil, &gossip.WriteOptions{TTL: time.Second}))
+				}
+				time.Sleep(5 * time.Minute)
+				w.isolate(c)
+				c.put(revoked)
+				time.Sleep(5 * time.Minute)
+				a.delete(revoked)
+				a.overflow()
+				w.net.Heal()
+				w.wantDeleted(a, b)
+			})
+		})
+	}
+}
+
+// This is like TestDeletionsOfUnseenKeysLeaveRoom, where Limits.Bytes is reached before the limit on the number.
+func TestDeletionsOfUnseenKeysLeaveBytes(t *testing.T) {
+	inWorld(t, func(c *gossip.Config) { c.Limits.Bytes = 1 << 20 }, func(w *world) {
+		fresh, old := w.pod("fresh"), w.pod("old")
+		leaveBehind(w, fresh, old)
+		time.Sleep(10 * time.Minute)
+		for i := range 12000 {
+			fresh.delete(fmt.Sprint("token:", i))
+			if i%20 == 0 {
+				time.Sleep(time.Second)
+			}
+		}
+		w.start(old)
+		if w.wantDeleted(fresh, old); fresh.Stats().TombstonesEvicted > 0 {
+			w.Error("the node reports the eviction of tombstones that an absent node needs")
+		}
+	})
+}
+
+// The jobs come and go during the absence, and have versions from before it.
+func TestOldVersionedJobsAreNotExposed(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		fresh, old := w.pod("fresh"), w.pod("old")
+		leaveBehind(w, fresh, old)
+		time.Sleep(10 * time.Minute)
+		for i := range 10 * budget {
+			key := fmt.Sprint("token:", i)
+			w.check(fresh.Put(w.Context(), key, nil, &gossip.WriteOptions{Version: time.Now().Add(-day)}))
+			fresh.delete(key)
+			time.Sleep(time.Second)
+		}
+		w.start(old)
+		w.wantDeleted(fresh, old)
 	})
 }

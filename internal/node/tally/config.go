@@ -50,8 +50,6 @@ type Config struct {
 // WriterConfig holds the settings and dependencies of a [Writer]. The node owns everything that the fields point to, and no
 // field may be zero.
 type WriterConfig struct {
-	// TombstoneTTL is gossip.Timers.TombstoneTTL. It is the least time for which the Writer remembers when an idle entry grew.
-	TombstoneTTL time.Duration
 
 	// MaxTTL is the longest TTL with which an entry still expires.
 	MaxTTL time.Duration

@@ -65,9 +65,9 @@ func TestLaterAdditionsSurviveDeletion(t *testing.T) {
 		{name: "pending addition", before: func(n *fakeNode) { n.add("a", 100) }, want: 110},
 		{name: "except if the node deletes the key too", before: func(n *fakeNode) { n.queueDeletion("a@1", 1) }},
 		{name: "except if the node has left", before: func(n *fakeNode) { n.hasLeft.Store(true) }},
-		{name: "except if the history has been freed", before: func(n *fakeNode) {
+		{name: "after a long time", want: 10, before: func(n *fakeNode) {
 			for range 2 {
-				time.Sleep(tombstoneTTL)
+				time.Sleep(1000 * time.Hour)
 				n.run(time.Second)
 			}
 		}},

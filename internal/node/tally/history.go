@@ -73,26 +73,4 @@ func (w *Writer) noteWrite(key string, base, total uint64, ttl time.Duration, no
 	}
 	h.steps = append(h.steps, historyStep{from: now, count: total})
 	h.ttl = ttl
-	w.sweepLater()
-}
-
-// sweepLater schedules a call of sweep, unless one is scheduled.
-func (w *Writer) sweepLater() {
-	if !w.sweeping {
-		w.sweeping = true
-		w.cfg.Jobs.After(w.cfg.TombstoneTTL, w.sweep)
-	}
-}
-
-// sweep frees the histories of the entries that have been idle for WriterConfig.TombstoneTTL.
-func (w *Writer) sweep() {
-	w.sweeping = false
-	now := w.cfg.Jobs.Now().Mono
-	for key, h := range w.histories.Range {
-		if now-h.(*history).last().from >= int64(w.cfg.TombstoneTTL) {
-			w.histories.Delete(key)
-		} else {
-			w.sweepLater()
-		}
-	}
 }

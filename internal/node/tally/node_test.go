@@ -18,9 +18,8 @@ import (
 )
 
 const (
-	slots        = 2
-	tombstoneTTL = time.Hour
-	retryAfter   = time.Second // the wait after errRate
+	slots      = 2
+	retryAfter = time.Second // the wait after errRate
 )
 
 var (
@@ -74,13 +73,12 @@ func withNode(t *testing.T, f func(*testing.T, *fakeNode)) {
 		shares := new(atomic.Pointer[Shares])
 		shares.Store(n.shares)
 		n.writer = NewWriter(WriterConfig{
-			TombstoneTTL: tombstoneTTL,
-			MaxTTL:       1000 * time.Hour,
-			Jobs:         jobs.New(jobs.Config{Clock: n.clock, Post: n.post}),
-			Records:      &n.records,
-			Shares:       shares,
-			HasLeft:      &n.hasLeft,
-			Correction:   new(atomic.Int64),
+			MaxTTL:     1000 * time.Hour,
+			Jobs:       jobs.New(jobs.Config{Clock: n.clock, Post: n.post}),
+			Records:    &n.records,
+			Shares:     shares,
+			HasLeft:    &n.hasLeft,
+			Correction: new(atomic.Int64),
 		})
 		f(t, n)
 	})

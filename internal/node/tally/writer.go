@@ -7,11 +7,10 @@ import (
 )
 
 // A Writer applies the writes of shares, and adds again what another node's deletion must not remove. For that, it remembers
-// when each live entry grew, until the entry has been idle for [WriterConfig.TombstoneTTL]. Only the event loop may use it.
+// when each live entry grew, because a deletion can arrive at any later time. Only the event loop may use it.
 type Writer struct {
 	cfg       WriterConfig
 	histories sync.Map // maps a key to its *history; unlike a built-in map, it shrinks
-	sweeping  bool     // whether a call to sweep is scheduled
 }
 
 // NewWriter returns a Writer that has written nothing.

@@ -297,8 +297,9 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew, isForgo
 	// No read returns the timestamp of a tombstone, so only the counter tells why the entry was skipped. If another
 	// request is blocked at the same moment, the entry may be counted by mistake.
 	isBlocked := s.Node.Stats().VersionsBlocked > blocked
+	isRecent := now.Sub(info.Stamp) <= cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL)
 	switch {
-	case outcome == entryWritten && now.Sub(info.Stamp) <= cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL):
+	case outcome == entryWritten && (isRecent || !s.Node.Status().CaughtUp): // a repair would wait for the cluster, and could replace its value
 		countWritten(done, isForgotten)
 		return nil
 	case outcome == entrySuperseded:
