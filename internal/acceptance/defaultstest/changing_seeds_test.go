@@ -209,14 +209,14 @@ func TestSeedWithUnreadPeers(t *testing.T) {
 				c.tasks.Go(func() { <-c.ctx.Done(); holder.Close() })
 				must(nil, holder.Put(c.ctx, "k", []byte("v"), nil))
 				disk, diskOfC := new(storage.Memory), new(storage.Memory)
-				old := must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-b", Store: disk}, "holder")))
+				old := must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-b", Store: disk, Persist: []string{"-"}}, "holder")))
 				time.Sleep(10 * time.Second)
 				old.Close()
 				cfgC := grapevine.Config{Name: "c", WaitReady: kind == "c is strict"}
 				seedsOfC := []string{"b"}
 				if kind == "c has run before" {
-					must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-c", Store: diskOfC}))).Close()
-					cfgC.Store = diskOfC
+					must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-c", Store: diskOfC, Persist: []string{"-"}}))).Close()
+					cfgC.Store, cfgC.Persist = diskOfC, []string{"-"}
 				}
 				time.Sleep(10 * time.Second)
 				began := time.Now()

@@ -89,7 +89,7 @@ func TestRestartedSeedOfWaitingNodes(t *testing.T) {
 				c.tasks.Go(func() { <-c.ctx.Done(); holder.Close() })
 				must(nil, holder.Put(c.ctx, "k", []byte("v"), nil))
 				disk := new(storage.Memory)
-				old := must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-b", Store: disk}, "holder")))
+				old := must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-b", Store: disk, Persist: []string{"-"}}, "holder")))
 				time.Sleep(10 * time.Second)
 				old.Close()
 				start := func(cfg grapevine.Config, seeds ...string) {
@@ -118,7 +118,7 @@ func TestRestartedSeedOfWaitingNodes(t *testing.T) {
 				start(grapevine.Config{Name: "d"}, "b", "c", "d")
 				time.Sleep(10*time.Second + offset)
 				began := time.Now()
-				start(grapevine.Config{Name: "b", Store: &gossipfake.Store{Base: disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+				start(grapevine.Config{Name: "b", Persist: []string{"-"}, Store: &gossipfake.Store{Base: disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 					if key == "gossip.peers" && time.Since(began) < tt.unreadable {
 						return nil, errors.New("disk busy")
 					}

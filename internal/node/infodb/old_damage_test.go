@@ -72,3 +72,32 @@ func TestFailoverToChunksThatWereSkipped(t *testing.T) {
 		}
 	}
 }
+
+// Chunk 1 is left over from a failed Delete, and the range begins at 2. Chunk 3 has the tombstone of its value, which the node collects.
+func TestSecondLossRevivesNoLeftover(t *testing.T) {
+	leftover := numberedChunk(now.Wall-hour, 2, 0, body("gone", "v", 1, 0))
+	first, second := numberedChunk(now.Wall, 4, 0, body("a", "v", 1, 0)), numberedChunk(now.Wall, 6, 0, body("gone", "deleted", 2, 0))
+	for _, isFailover := range []bool{true, false} {
+		s := oldStore(t, 2, 12, leftover, first, second, "x")
+		if isFailover {
+			s = oldStore(t, 2, 12, leftover, "", second, "x")
+		}
+		n := s.start(t)
+		if _, ok := valuesOf(n.found.Records)["gone"]; ok {
+			t.Fatal("the start has the value")
+		}
+		n.put(t, "b", "v")
+		delete(n.memory, "gone")
+		s.elapsed += 20 * time.Second
+		n.put(t, "c", "v")
+		if isFailover {
+			delete(s.rows, s.segments()[1])
+		} else {
+			delete(s.rows, "gossip.infos.2")
+		}
+		must(t, n.rewrite(t))
+		if got, ok := s.values(t)["gone"]; ok {
+			t.Errorf("failover = %v: gone = %q, want no such entry", isFailover, got)
+		}
+	}
+}

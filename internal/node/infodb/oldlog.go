@@ -22,6 +22,8 @@ type oldLog struct {
 	oldSums     map[id]uint32 // nil unless Load has missed a segment; it then has the oldSum of each segment that Load has read
 	isAnchored  bool          // whether a read has found lastOld unchanged after this run had stored a segment
 	loadedAt    int64         // the monotonic time at which Load began
+
+	skippedBelow uint64 // if oldSums is set, Load has skipped the entries of the chunks below this number
 }
 
 // A chunkMark identifies a chunk of the old layout and the time of its writing.
@@ -91,9 +93,11 @@ func (sc *scan) sumOldLog() uint32 {
 	return sum.Sum32()
 }
 
-// mayFillGap reports whether s is a chunk that a failover has changed since a start that has missed entries, which s may have.
+// mayFillGap reports whether s is a chunk that a failover has changed or brought into the range since a start that has missed entries,
+// which s may have.
 func (db *DB) mayFillGap(s *segment) bool {
-	return s.isOld() && db.isUnsettled.Load() && db.oldSums != nil && s.oldSum != db.oldSums[s.id]
+	isBack := db.index.First <= s.n && s.n < db.skippedBelow
+	return s.isOld() && db.isUnsettled.Load() && db.oldSums != nil && (isBack || s.oldSum != db.oldSums[s.id])
 }
 
 // staleBefore returns a mark such that an older chunk that appears now is one that a failover has brought back. The node has the

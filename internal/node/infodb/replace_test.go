@@ -151,3 +151,26 @@ func TestLatePutDuringRecovery(t *testing.T) {
 	s.rows[late] = value
 	other.check(t)
 }
+
+// The Put of a compaction takes four seconds. At the next start, the Put of the incarnation keeps failing. The replica misses the compaction.
+func TestStartAfterSlowCompaction(t *testing.T) {
+	s := newStore()
+	n := s.start(t)
+	n.put(t, "k", "v")
+	n.idle(t, 10*time.Minute)
+	var slow string
+	s.before = func(method, key string) error {
+		if method == "Put" {
+			s.elapsed, slow = s.elapsed+4*time.Second, key
+		}
+		return nil
+	}
+	must(t, n.rewrite(t))
+	s.before = nil
+	s.elapsed += 9 * time.Second
+	_ = s.start(t).RetryWithRoom(t.Context(), errInjected, func() error { return errInjected })
+	delete(s.rows, slow)
+	if got := s.values(t); got["k"] != "v" {
+		t.Errorf("the store has %v, want k", got)
+	}
+}
