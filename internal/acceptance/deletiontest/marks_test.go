@@ -244,18 +244,19 @@ func TestDeletionsOfUnseenKeysLeaveBytes(t *testing.T) {
 	})
 }
 
-// The jobs come and go during the absence, and have versions from before it.
-func TestOldVersionedJobsAreNotExposed(t *testing.T) {
+// All nodes load the same file at their start. Only the absent node has a disk.
+func TestReloadedVersionIsExposed(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
-		fresh, old := w.pod("fresh"), w.pod("old")
-		leaveBehind(w, fresh, old)
+		fresh, old := w.diskless("fresh"), w.pod("old")
+		loaded := &gossip.WriteOptions{Version: time.Now()}
+		w.start(fresh, old)
+		w.check(old.Put(w.Context(), revoked, nil, loaded))
+		w.stop(old, fresh)
+		w.start(fresh)
+		w.check(fresh.Put(w.Context(), revoked, nil, loaded))
 		time.Sleep(10 * time.Minute)
-		for i := range 10 * budget {
-			key := fmt.Sprint("token:", i)
-			w.check(fresh.Put(w.Context(), key, nil, &gossip.WriteOptions{Version: time.Now().Add(-day)}))
-			fresh.delete(key)
-			time.Sleep(time.Second)
-		}
+		fresh.delete(revoked)
+		fresh.overflow()
 		w.start(old)
 		w.wantDeleted(fresh, old)
 	})
