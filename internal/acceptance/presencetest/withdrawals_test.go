@@ -32,9 +32,10 @@ func (f fleet) wantWarned(want ...bool) (until time.Time) {
 	return until
 }
 
-// deleteKeys deletes n keys with the given prefix on pod 1.
+// deleteKeys writes and deletes n keys with the given prefix on pod 1.
 func (f fleet) deleteKeys(prefix string, n int) {
 	for i := range n {
+		f.must(f.App(1).Put(f.s.Context(), fmt.Sprint(prefix, i), nil, nil))
 		f.must(f.App(1).Delete(f.s.Context(), fmt.Sprint(prefix, i), nil))
 	}
 }
