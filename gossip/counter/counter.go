@@ -87,8 +87,9 @@ func (c *Counter) Err() error { return hook.Of(c.g).Tallies.Refusal(c.own.Key())
 //
 // If another node is cut off during the deletion, the additions that it makes afterward are kept, provided that it
 // is still running when the partition heals. It may lose the earliest of them if it has published its share more
-// than 30 times. The deleted count can come back if its tombstones are evicted (see [gossip.Limits.Tombstones]), or if a
-// share is younger than the difference between the two nodes' clocks.
+// than 30 times, or those of up to a minute if the deleting node has restarted. The deleted count can come back if its
+// tombstones are evicted (see [gossip.Limits.Tombstones]), if a share is younger than the difference between the two
+// nodes' clocks, or if that difference exceeds a minute.
 //
 // Delete blocks until this node has accepted the deletions, and returns the errors of [gossip.Gossip.Delete]. After an
 // error, some shares may remain, and it is safe to call Delete again.

@@ -284,3 +284,65 @@ func TestCounterAfterOldDeletion(t *testing.T) {
 		}
 	})
 }
+
+// The deleting node is down for a while, during which its tombstone does not age.
+func TestCounterDeleterWasDown(t *testing.T) {
+	for _, down := range []time.Duration{0, 20 * time.Minute} {
+		t.Run(fmt.Sprint(down), func(t *testing.T) {
+			inWorld(t, nil, func(w *world) {
+				a, b := w.pod("a"), w.pod("b")
+				w.start(a, b)
+				ca, err := counter.New(a.Gossip, "n")
+				w.check(err)
+				cb, err := counter.New(b.Gossip, "n")
+				w.check(err)
+				cb.Add(1)
+				time.Sleep(5 * time.Second)
+				w.isolate(b)
+				w.check(ca.Delete(w.Context()))
+				if down > 0 {
+					w.stop(a)
+				}
+				for range 10 {
+					time.Sleep(time.Minute)
+					cb.Add(100)
+				}
+				time.Sleep(10 * time.Minute)
+				w.net.Heal()
+				if down > 0 {
+					w.start(a)
+				}
+				time.Sleep(2 * time.Minute)
+				if got := cb.Value(); got != 1000 {
+					w.Errorf("the counter is %d, but 1000 were added after the deletion", got)
+				}
+			})
+		})
+	}
+}
+
+// Entries of each kind reuse keys with old tombstones, and survive a restart of a reader.
+func TestReuseAfterOldDeletion(t *testing.T) {
+	inWorld(t, shortTTL, func(w *world) {
+		a, b, old := w.pod("a"), w.pod("b"), w.pod("old")
+		w.start(a, b, old)
+		keys := []string{"k:plain", "k:ttl", "k:version", "k:announced"}
+		a.put(keys...)
+		for _, k := range keys {
+			a.delete(k)
+		}
+		w.stop(old)
+		time.Sleep(7 * time.Minute)
+		a.put(keys[0])
+		w.check(a.Put(w.Context(), keys[1], nil, &gossip.WriteOptions{TTL: time.Hour}))
+		w.check(a.Put(w.Context(), keys[2], nil, &gossip.WriteOptions{TTL: time.Hour, Version: time.Now()}))
+		_, err := a.Announce(w.Context(), keys[3], []byte("v"))
+		w.check(err)
+		w.stop(b)
+		w.start(old, b)
+		time.Sleep(time.Minute)
+		for _, p := range []*pod{a, b, old} {
+			p.wantServing(keys...)
+		}
+	})
+}

@@ -261,3 +261,75 @@ func TestReloadedVersionIsExposed(t *testing.T) {
 		w.wantDeleted(fresh, old)
 	})
 }
+
+// This is like TestRepublishedValueIsExposed, but the writer itself restarts.
+func TestOwnRepublishedValue(t *testing.T) {
+	for _, kind := range []string{"plain", "version now", "version old"} {
+		for _, keepID := range []bool{false, true} {
+			t.Run(fmt.Sprint(kind, ", KeepNodeID=", keepID), func(t *testing.T) {
+				inWorld(t, func(c *gossip.Config) { smallBudget(c); c.KeepNodeID = c.KeepNodeID || keepID }, func(w *world) {
+					a, c, d := w.pod("a"), w.pod("c"), w.pod("d")
+					w.start(a, c, d)
+					w.stop(c, d)
+					w.isolate(a)
+					time.Sleep(time.Minute)
+					c.configure = func(c *gossip.Config) { c.Resolvers = nil }
+					w.start(c)
+					w.seeds = []string{"c"}
+					w.start(d)
+					w.seeds, c.configure = nil, nil
+					opts := &gossip.WriteOptions{}
+					switch kind {
+					case "version now":
+						opts.Version = time.Now()
+					case "version old":
+						opts.Version = time.Now().Add(-day)
+					}
+					w.check(d.Put(w.Context(), revoked, nil, opts))
+					w.stop(c, d)
+					time.Sleep(5 * time.Minute)
+					w.net.Heal()
+					w.start(d)
+					time.Sleep(5 * time.Minute)
+					a.wantServing(revoked)
+					a.delete(revoked)
+					a.overflow()
+					time.Sleep(time.Minute)
+					w.stop(d)
+					w.start(c)
+					time.Sleep(time.Minute)
+					w.wantDeleted(a)
+				})
+			})
+		}
+	}
+}
+
+// Jobs come and go on both sides of a split, and each is deleted twice.
+func TestJobsDeletedTwice(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		a, b, old := w.pod("a"), w.pod("b"), w.pod("old")
+		w.start(a, b, old)
+		a.put(revoked, valid)
+		w.stop(old)
+		w.isolate(b)
+		time.Sleep(2 * time.Minute)
+		a.delete(revoked)
+		time.Sleep(time.Minute)
+		for i := range 5 * budget {
+			for _, p := range []*pod{a, b} {
+				key := fmt.Sprint("token:", i, p.name)
+				p.put(key)
+				p.delete(key)
+				p.delete(key)
+			}
+			time.Sleep(time.Second)
+		}
+		a.delete(valid)
+		time.Sleep(2 * time.Minute)
+		w.net.Heal()
+		time.Sleep(5 * time.Minute)
+		w.start(old)
+		w.wantDeleted(a, b)
+	})
+}

@@ -50,11 +50,10 @@ type Config struct {
 // WriterConfig holds the settings and dependencies of a [Writer]. The node owns everything that the fields point to, and no
 // field may be zero.
 type WriterConfig struct {
-
 	// MaxTTL is the longest TTL with which an entry still expires.
 	MaxTTL time.Duration
 
-	// Jobs tells the time, and runs a function on the event loop after a delay.
+	// Jobs tells the time.
 	Jobs *jobs.Runner
 
 	// Records holds the entries that readers see. The Writer reads it, and [Writer.NoteChange] may remove an entry that the

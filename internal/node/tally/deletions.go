@@ -16,6 +16,9 @@ import (
 // replaces, which loses against any deletion made since the entry was created, on nodes of every release. When the
 // deletion reaches the writer, the writer looks up what it has added since, and publishes that as a new entry.
 
+// plausibleSkew is the largest difference between a tombstone's age and its timestamp that is attributed to the clocks.
+const plausibleSkew = time.Minute
+
 // continueVersion turns c into a versioned write that is one nanosecond newer than the live record old.
 func (w *Writer) continueVersion(c *core.Command, old *core.Record, now core.Now) {
 	age := now.Wall + w.cfg.Correction.Load() - old.Stamp().Wall - 1
@@ -47,9 +50,14 @@ func (w *Writer) NoteChange(rec *core.Record) {
 	// Born does not depend on the clock of the deleting node. It is late by the time that the tombstone has spent in
 	// transit, so an addition that the deleting node had seen never comes back.
 	h := v.(*history)
-	now := w.cfg.Jobs.Now().Mono
-	n := h.addedAfter(rec.Born)
-	if n == 0 || liveCount(w.cfg.Records.Get(key), now) != h.last().count {
+	now := w.cfg.Jobs.Now()
+	deletedAt := rec.Born
+	// A tombstone does not age while its node is down (rule G3). Only the wall clock then tells when it was made.
+	if at := now.Mono - (now.Wall + w.cfg.Correction.Load() - rec.EndedAt()); at < deletedAt-int64(plausibleSkew) {
+		deletedAt = at
+	}
+	n := h.addedAfter(deletedAt)
+	if n == 0 || liveCount(w.cfg.Records.Get(key), now.Mono) != h.last().count {
 		return
 	}
 

@@ -156,6 +156,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		}
 	}
 
+	s.awaitCatchUp(r.Context())
 	lines, err := openBackup(r.Body)
 	if err != nil {
 		return nil, err
@@ -238,6 +239,18 @@ func (s *Server) restore(r *http.Request) (any, error) {
 			errors.Join(bad...), done)
 	}
 	return done, nil
+}
+
+// awaitCatchUp waits for a node that is joining, because the tombstones that it is about to receive would remove the imported keys.
+func (s *Server) awaitCatchUp(ctx context.Context) {
+	for range repairTimeout / api.SafeDelay {
+		wait, cancel := context.WithTimeout(ctx, api.SafeDelay)
+		err := s.Node.WaitCaughtUp(wait)
+		cancel()
+		if st := s.Node.Status(); err == nil || st.Partitioned || st.Incomplete {
+			return
+		}
+	}
 }
 
 // openBackup returns the text of a backup. It accepts UTF-16 and byte-order marks, which Windows tools often produce.

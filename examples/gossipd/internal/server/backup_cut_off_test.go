@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -15,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -83,6 +85,49 @@ func TestImportKeepsNewerValue(t *testing.T) {
 		time.Sleep(time.Minute)
 		if v, err := a.Node.GetInfo("flag:0"); string(v) != "new" {
 			t.Errorf("a has %q, %v, want new: %s", v, err, out)
+		}
+	})
+}
+
+// The daemon has just started. All nodes are running and reachable.
+func TestImportJustAfterStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, &memnet.Options{Latency: 20 * time.Millisecond})
+		configure := func(s *Server) { s.Config.Timers.TombstoneTTL = 10 * time.Minute }
+		a := startDaemon(t, network, "a", configure)
+		written := time.Now()
+		time.Sleep(time.Second)
+		if err := errors.Join(a.Node.Put(t.Context(), "flag:0", []byte("on"), nil), a.Node.Delete(t.Context(), "flag:0", nil)); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(11 * time.Minute)
+
+		s := &Server{Config: gossip.Config{ClusterID: "demo", Name: "n", Transport: network.Listen("n"), Seed: 1,
+			Resolvers: []resolver.Resolver{network.Resolver()}, Logger: slog.New(slog.DiscardHandler)}}
+		configure(s)
+		var err error
+		if s.Node, err = gossip.New(s.Config); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.Describe(t.Context(), "n", "127.0.0.1:8000"); err != nil {
+			t.Fatal(err)
+		}
+		if s.Members, err = members.New(s.Node, nil); err != nil {
+			t.Fatal(err)
+		}
+		d := &daemon{Server: s, t: t, conns: make(chan net.Conn), closed: make(chan struct{})}
+		ctx, cancel := context.WithCancel(context.Background())
+		done := make(chan struct{})
+		go func() { _ = s.Serve(ctx, d); close(done) }()
+		t.Cleanup(func() { cancel(); <-done })
+		time.Sleep(10 * time.Millisecond)
+
+		out := importText(s, oldLines(1, "on", written))
+		time.Sleep(time.Minute)
+		for _, node := range []*gossip.Gossip{a.Node, s.Node} {
+			if _, err := node.GetInfo("flag:0"); err != nil {
+				t.Errorf("the imported key is missing: %s", out)
+			}
 		}
 	})
 }
