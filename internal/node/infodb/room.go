@@ -70,14 +70,18 @@ func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error
 	if db.problem != nil || len(db.garbage)+len(db.spares) == 0 {
 		return err
 	}
-	// A start that fails because the store is full cannot wait for earlyDelay, so it has to trust the wall clock. That needs a margin,
-	// because writtenAt is when a Put began.
+	db.trustWallClock()
+	return db.retryWithRoom(ctx, err, true, attempt)
+}
+
+// trustWallClock lets the time before the start count toward earlyDelay. Neither a start nor a last write can wait for that. It needs a
+// margin, because writtenAt is when a Put began.
+func (db *DB) trustWallClock() {
 	if db.startedAt-db.writtenAt >= int64(garbageDelay) {
 		for i := 0; i < len(db.garbage) && db.garbage[i].cohort != nil; i++ {
 			db.garbage[i].replacedAt = min(db.garbage[i].replacedAt, db.clock().Mono-int64(earlyDelay))
 		}
 	}
-	return db.retryWithRoom(ctx, err, true, attempt)
 }
 
 func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, attempt func() error) error {

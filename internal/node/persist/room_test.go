@@ -174,6 +174,16 @@ func TestCrashInCompactionLeavesRoom(t *testing.T) {
 	for _, values := range crashes[:3] {
 		wantBurstStored(t, maps.Clone(values), quota, 1400)
 		keys.wantStored(t, maps.Clone(values), quota)
+		withHost(t, func(h *host) { // a run that ends before it may delete the garbage on its own account
+			time.Sleep(time.Hour)
+			h.values, h.cfg.Store = values, &limitedDisk{&h.disk, quota}
+			h.start()
+			h.change("klast=1")
+			h.stop()
+			if err := h.Entries.ReportFinal(); err != nil {
+				t.Errorf("the last write of a short run: %v", err)
+			}
+		})
 	}
 }
 
