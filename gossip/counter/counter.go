@@ -87,7 +87,7 @@ func (c *Counter) Err() error { return hook.Of(c.g).Tallies.Refusal(c.own.Key())
 //
 // If another node is cut off during the deletion, the additions that it makes afterward are kept, provided that it
 // is still running when the partition heals. It may lose the earliest of them if it has published its share more
-// than 30 times, or those of up to a minute if the deleting node has restarted. The deleted count can come back if its
+// than 30 times, or those of up to a minute if a node has restarted with the tombstone. The deleted count can come back if its
 // tombstones are evicted (see [gossip.Limits.Tombstones]), if a share is younger than the difference between the two
 // nodes' clocks, or if that difference exceeds a minute.
 //

@@ -40,7 +40,7 @@ func TestDeletionOfUnseenKey(t *testing.T) {
 }
 
 // No member ever goes missing.
-func TestCountersAreNotExposed(t *testing.T) {
+func TestDeletedCountersCauseNoWarning(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		a := w.diskless("a")
 		w.start(a)
