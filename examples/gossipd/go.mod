@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270105161538-9a28511e8329
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270105111943-4d0bfe51436f
+	github.com/grapevine-go/grapevine v0.0.0-20270105184951-f96308f6e0da
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270105185100-9dfe8da126cd
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
