@@ -81,12 +81,13 @@ type worker struct {
 
 // work answers the requests on standard input. The place is the URL of a database or a directory, and the name that of a new store in it.
 func work(ctx context.Context, place, name string) error {
+	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	in.More() // waits for this build's turn, so that the two do not create their tables concurrently
 	store, err := openStore(ctx, place, name)
 	if err != nil {
 		return err
 	}
 	w := &worker{store: &meteredStore{Store: store}, random: rand.NewChaCha8([32]byte{})}
-	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
 	for in.More() {
 		var r request
 		if err := in.Decode(&r); err != nil {
