@@ -1,6 +1,8 @@
 package infodb_test
 
 import (
+	"errors"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -34,5 +36,38 @@ func TestShortRunsOnStoreFullOfGarbage(t *testing.T) {
 		if failed > 0 {
 			t.Errorf("%d entries: the last write has failed in %d of 3 runs, with %d of %d bytes live", count, failed, n.Size(), s.quota)
 		}
+	}
+}
+
+// An earlier run had a clock that was a day ahead, so seq no longer follows the time. A compaction that has missed the writes of another
+// process then precedes those. The next run cannot store its last write, and the store fails over to a replica without the compaction.
+func TestNewGarbageDoesNotSeemOld(t *testing.T) {
+	s := newStore()
+	s.elapsed = 24 * time.Hour
+	s.start(t).put(t, "early", "v")
+	s.elapsed = time.Hour
+	a := s.start(t)
+	a.fill(t, 30, 100)
+	b := s.start(t)
+	a.put(t, "k0", "x")
+	a.put(t, "k0", "y")
+	s.elapsed += 2 * time.Minute
+	replica := maps.Clone(s.rows)
+	must(t, b.Rewrite(t.Context(), note, b.memory))
+
+	n := s.start(t)
+	s.before = func(method, key string) error {
+		if method == "Delete" {
+			delete(replica, key)
+		}
+		return map[string]error{"Put": errInjected}[method]
+	}
+	last := note
+	last.IsFinal = true
+	if err := n.Append(t.Context(), last, []*core.Record{n.change("last", "v")}); !errors.Is(err, errInjected) {
+		t.Fatalf("Append = %v, want %v", err, errInjected)
+	}
+	if s.before, s.rows = nil, replica; len(s.values(t)) != 31 {
+		t.Errorf("the replica has %d entries, want 31", len(s.values(t)))
 	}
 }
