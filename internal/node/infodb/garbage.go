@@ -47,7 +47,8 @@ type garbage struct {
 // later runs. Otherwise, a node whose runs are shorter than garbageDelay would never delete anything.
 type cohort struct {
 	Wall     int64 `json:"wall"`
-	RunTime  int64 `json:"runTime"` // see chunkMeta; it advances even if each run begins at the same wall time
+	RunTime  int64 `json:"runTime"`          // see chunkMeta; it advances even if each run begins at the same wall time
+	Starts   int   `json:"starts,omitempty"` // the number of later runs that have passed it on
 	Segments set   `json:"segments"`
 }
 
@@ -57,6 +58,16 @@ func (db *DB) waiting() *cohort {
 		return nil
 	}
 	return db.garbage[0].cohort
+}
+
+// discountRunTime keeps a jump of the run time from counting as a wait. Another process may have run for that long before the cohorts began.
+func (db *DB) discountRunTime(jump int64) {
+	var last *cohort
+	for i := 0; jump > 0 && i < len(db.garbage) && db.garbage[i].cohort != nil; i++ {
+		if c := db.garbage[i].cohort; c != last {
+			c.RunTime, last = c.RunTime+jump, c
+		}
+	}
 }
 
 // noteListing updates what the DB knows from the keys alone.
@@ -101,6 +112,7 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 	earlier, fresh := &cohort{}, &cohort{Wall: now.Wall, RunTime: db.meta.runTime, Segments: make(set)}
 	if len(frontier) > 0 && frontier[0].Waiting != nil {
 		earlier = frontier[0].Waiting
+		earlier.RunTime += db.meta.runTime - frontier[0].runTime // see discountRunTime
 	}
 	waited := min(max(now.Wall-earlier.Wall, db.meta.runTime-earlier.RunTime, 0), int64(garbageDelay))
 	runs := make(map[string]bool)
@@ -108,7 +120,9 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 		runs[g.run] = true
 	}
 	// If the garbage of many runs has piled up, they end before they get to it. Otherwise there is no need to rely on the clocks of others.
-	isPiledUp := len(runs) > 2*db.tailRuns
+	// Many starts must also have happened since, so that a wrong clock alone deletes nothing early.
+	earlier.Starts++
+	isPiledUp := len(runs) > 2*db.tailRuns && earlier.Starts >= db.tailRuns
 	if !isPiledUp {
 		waited = min(waited, int64(garbageDelay-earlyDelay))
 	}
