@@ -114,7 +114,8 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 		earlier = frontier[0].Waiting
 		earlier.RunTime += db.meta.runTime - frontier[0].runTime // see discountRunTime
 	}
-	waited := min(max(now.Wall-earlier.Wall, db.meta.runTime-earlier.RunTime, 0), int64(garbageDelay))
+	// The wall clock of the earlier start may be a minute behind, and earlyDelay must remain even then.
+	waited := min(max(now.Wall-earlier.Wall-int64(earlyDelay), db.meta.runTime-earlier.RunTime, 0), int64(garbageDelay))
 	runs := make(map[string]bool)
 	for _, g := range db.garbage {
 		runs[g.run] = true

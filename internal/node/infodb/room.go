@@ -75,9 +75,9 @@ func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error
 }
 
 // trustWallClock lets the time before the start count toward earlyDelay. Neither a start nor a last write can wait for that. It needs a
-// margin, because writtenAt is when a Put began.
+// margin, because writtenAt is when a Put began, which may take a minute, and the clock of its writer may be a minute behind.
 func (db *DB) trustWallClock() {
-	if db.startedAt-db.writtenAt >= int64(garbageDelay) {
+	if db.startedAt-db.writtenAt >= int64(2*garbageDelay+earlyDelay) {
 		for i := 0; i < len(db.garbage) && db.garbage[i].cohort != nil; i++ {
 			db.garbage[i].replacedAt = min(db.garbage[i].replacedAt, db.clock().Mono-int64(earlyDelay))
 		}
