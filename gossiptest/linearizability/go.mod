@@ -5,7 +5,7 @@ go 1.25.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/grapevine-go/grapevine v0.0.0-20270105190654-bd0a1160a829
+	github.com/grapevine-go/grapevine v0.0.0-20270105191113-cf335ae180a3
 )
 
 require (
