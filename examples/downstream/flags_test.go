@@ -177,7 +177,7 @@ func TestHealth(t *testing.T) {
 			}
 			return disk.Put(ctx, key, value)
 		}}
-		s, _ := start(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }})
+		s, _ := start(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store, c.KeepInfos = store, []string{"-"} }})
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if err := s.Health(); err == nil {
@@ -192,7 +192,7 @@ func TestHealth(t *testing.T) {
 	})
 }
 
-// TestNothingIsStored checks that no flag is written to disk. It uses a mock Store, which fails the test on any unexpected
+// TestNothingIsStored checks that "-" keeps the flags off the disk. It uses a mock Store, which fails the test on any unexpected
 // call. A node reads back its own startup records, so the mock passes the calls to a real store.
 func TestNothingIsStored(t *testing.T) {
 	var disk storage.Memory
@@ -206,7 +206,7 @@ func TestNothingIsStored(t *testing.T) {
 		}
 		return disk.Put(ctx, key, value)
 	}).MinTimes(1)
-	s, n := start(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }})
+	s, n := start(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store, c.KeepInfos = store, []string{"-"} }})
 	if err := s.Set("dark", flags.Flag{On: true}); err != nil {
 		t.Fatal(err)
 	}
