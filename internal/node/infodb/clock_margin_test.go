@@ -11,11 +11,21 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 )
 
+// A skewedClock is that of a store, but its wall time is behind.
+type skewedClock struct {
+	*store
+	behind time.Duration
+}
+
+func (c skewedClock) Now() core.Now {
+	now := c.store.Now()
+	return core.Now{Mono: now.Mono, Wall: now.Wall - int64(c.behind)}
+}
+
 // startBehind starts a process whose wall clock is behind by d.
 func (s *store) startBehind(t *testing.T, d time.Duration) *node {
 	s.starts++
-	clock := func() core.Now { return core.Now{Mono: s.now().Mono, Wall: s.now().Wall - int64(d)} }
-	n := &node{DB: infodb.New(s, owner, core.Timers{}, clock), s: s, memory: map[string]*core.Record{}}
+	n := &node{DB: infodb.New(s, owner, core.Timers{}, skewedClock{s, d}), s: s, memory: map[string]*core.Record{}}
 	var err error
 	n.found, err = n.Load(t.Context(), s.starts)
 	must(t, err)
@@ -89,5 +99,36 @@ func TestMarginOfPiledUpGarbage(t *testing.T) {
 	s.start(t)
 	if s.before, s.rows = nil, replica; len(s.values(t)) != 17 {
 		t.Errorf("the replica has %d entries, want 17", len(s.values(t)))
+	}
+}
+
+// Eight runs whose clocks are behind follow a rewrite, and the next start has a slow Get. The replica is nine seconds behind.
+func TestSlowStartCountsOnce(t *testing.T) {
+	for _, c := range []struct{ behind, get time.Duration }{{59, 0}, {0, 7}, {59, 5}, {57, 7}} {
+		s := newStore()
+		for i := range 17 {
+			s.elapsed += time.Hour
+			s.start(t).put(t, fmt.Sprint("k", i), strings.Repeat("v", 140_000))
+		}
+		s.elapsed += time.Hour
+		replica, began := maps.Clone(s.rows), s.elapsed
+		must(t, s.start(t).rewrite(t))
+		for range 8 {
+			s.startBehind(t, c.behind*time.Second).put(t, "c", "v")
+		}
+		s.elapsed += (9 - c.get) * time.Second
+		s.before = func(method, key string) error {
+			if method == "Get" && strings.HasPrefix(key, "gossip.log.") {
+				s.elapsed = began + 9*time.Second
+			}
+			if method == "Delete" {
+				delete(replica, key)
+			}
+			return nil
+		}
+		s.start(t)
+		if s.before, s.rows = nil, replica; len(s.values(t)) != 17 {
+			t.Errorf("clock %d s behind, Get of %d s: the replica has %d entries, want 17", c.behind, c.get, len(s.values(t)))
+		}
 	}
 }

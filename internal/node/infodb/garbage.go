@@ -12,6 +12,13 @@ const (
 	// apply a Delete and miss the Put that preceded it.
 	garbageDelay = time.Minute
 
+	// earlyDelay stands in for garbageDelay while Put keeps failing. A replica may be ten seconds behind.
+	earlyDelay = 12 * time.Second
+
+	// maxPause is the most that the time between two runs counts toward garbageDelay. Only wall clocks can measure that time, so a wrong
+	// clock gains no more than this for each start.
+	maxPause = 2 * time.Second
+
 	// callsPerSegment is the number of calls that Tidy may make for each stored segment, even if a caller is waiting. A segment needs
 	// at most one Get and one Delete, so a busy node catches up.
 	callsPerSegment = 4
@@ -27,7 +34,8 @@ type collector struct {
 	unverified    map[id]bool // the live segments that this run has stored, and must read back before it deletes any
 
 	isIntact bool  // whether the last List has returned every live segment, and no check has failed since
-	listedAt int64 // the monotonic time of that List
+	listedAt int64 // the monotonic time at which the last List that did so returned
+	provenAt int64 // and at which it began
 
 	quota       int   // the calls that the next Tidy may make in any case
 	pausedUntil int64 // the monotonic time before which Tidy does nothing, because it has failed
@@ -38,36 +46,25 @@ type collector struct {
 // garbage is a replaced segment. Its times are monotonic.
 type garbage struct {
 	id
-	replacedAt int64   // when a List first showed its replacement
-	dueAt      int64   // when it may be deleted
+	replacedAt int64   // when a List of this run first showed its replacement
+	dueAt      int64   // garbageDelay later, less the time for which earlier runs have waited
 	cohort     *cohort // nil unless an earlier run has left it
 }
 
-// A cohort is a set of replaced segments, with the time at which a start has listed them and their replacements. Headers pass it on to
-// later runs. Otherwise, a node whose runs are shorter than garbageDelay would never delete anything.
+// A cohort is a set of replaced segments that a start has found. Headers pass it on to later runs, each of which adds its own wait.
+// Otherwise, a node whose runs are shorter than garbageDelay would never delete anything.
 type cohort struct {
-	Wall     int64 `json:"wall"`
-	RunTime  int64 `json:"runTime"`          // see chunkMeta; it advances even if each run begins at the same wall time
-	Starts   int   `json:"starts,omitempty"` // the number of later runs that have passed it on
-	Segments set   `json:"segments"`
+	Waited   time.Duration `json:"waited"` // for how long calls of List have shown their replacements
+	Segments set           `json:"segments"`
 }
 
 // waiting returns the header.Waiting of the next segment.
 func (db *DB) waiting() *cohort {
-	if len(db.garbage) == 0 {
+	if len(db.garbage) == 0 || db.garbage[0].cohort == nil {
 		return nil
 	}
-	return db.garbage[0].cohort
-}
-
-// discountRunTime keeps a jump of the run time from counting as a wait. Another process may have run for that long before the cohorts began.
-func (db *DB) discountRunTime(jump int64) {
-	var last *cohort
-	for i := 0; jump > 0 && i < len(db.garbage) && db.garbage[i].cohort != nil; i++ {
-		if c := db.garbage[i].cohort; c != last {
-			c.RunTime, last = c.RunTime+jump, c
-		}
-	}
+	g := db.garbage[0]
+	return &cohort{Waited: max(garbageDelay-time.Duration(g.dueAt-db.provenAt), 0), Segments: g.cohort.Segments}
 }
 
 // noteListing updates what the DB knows from the keys alone.
@@ -81,7 +78,7 @@ func (db *DB) noteListing(l listing) {
 	}
 	maps.DeleteFunc(db.unreadable, func(x id, _ bool) bool { return !l.segments[x] || db.replaced.has(x) })
 
-	db.isIntact, db.listedAt = true, l.at
+	db.isIntact = true
 	for x := range db.live {
 		db.isIntact = db.isIntact && l.segments[x]
 	}
@@ -89,6 +86,7 @@ func (db *DB) noteListing(l listing) {
 		return
 	}
 
+	db.listedAt, db.provenAt = l.at, l.began
 	db.garbage = slices.DeleteFunc(db.garbage, func(g garbage) bool { return !l.segments[g.id] })
 	for _, g := range db.garbage {
 		l.segments[g.id] = false
@@ -108,29 +106,19 @@ func (db *DB) noteListing(l listing) {
 
 // inheritGarbage continues the wait for the garbage that Load has found. frontier is as in scan.
 func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
-	now := db.clock()
-	earlier, fresh := &cohort{}, &cohort{Wall: now.Wall, RunTime: db.meta.runTime, Segments: make(set)}
+	now := db.clock.Now()
+	earlier, fresh, dueAt := &cohort{}, &cohort{Segments: make(set)}, int64(0)
 	if len(frontier) > 0 && frontier[0].Waiting != nil {
 		earlier = frontier[0].Waiting
-		earlier.RunTime += db.meta.runTime - frontier[0].runTime // see discountRunTime
+		pause := min(max(time.Duration(now.Wall-frontier[0].writtenAt), 0), maxPause)
+		dueAt = now.Mono + int64(garbageDelay-min(earlier.Waited, 2*garbageDelay)-pause)
 	}
-	// The wall clock of the earlier start may be a minute behind, and earlyDelay must remain even then.
-	waited := min(max(now.Wall-earlier.Wall-int64(earlyDelay), db.meta.runTime-earlier.RunTime, 0), int64(garbageDelay))
 	runs := make(map[string]bool)
-	for _, g := range db.garbage {
-		runs[g.run] = true
-	}
-	// If the garbage of many runs has piled up, they end before they get to it. Otherwise there is no need to rely on the clocks of others.
-	// Many starts must also have happened since, so that a wrong clock alone deletes nothing early.
-	earlier.Starts++
-	isPiledUp := len(runs) > 2*db.tailRuns && earlier.Starts >= db.tailRuns
-	if !isPiledUp {
-		waited = min(waited, int64(garbageDelay-earlyDelay))
-	}
 	var first, second []garbage
 	for _, g := range db.garbage {
+		runs[g.run] = true
 		if earlier.Segments.has(g.id) {
-			g.cohort, g.dueAt = earlier, g.dueAt-waited
+			g.cohort, g.dueAt = earlier, min(g.dueAt, dueAt)
 			first = append(first, g)
 		} else {
 			g.cohort = fresh
@@ -140,7 +128,7 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 	}
 	db.garbage = append(first, second...)
 
-	if isPiledUp { // a start normally leaves the garbage to Tidy
+	if len(runs) > 2*db.tailRuns { // a start normally leaves the garbage to Tidy, but these runs end before they get to it
 		db.quota = maxStartDeletes
 		_ = db.collect(ctx, func() bool { return false }) // Tidy tries again
 	}
@@ -149,12 +137,12 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 // Tidy deletes the replaced segments that have waited for garbageDelay, and keeps the spare. It makes a few calls for each segment
 // that has been stored since its last call, and more for as long as hasTime returns true. After a failure, it pauses for a minute.
 func (db *DB) Tidy(ctx context.Context, hasTime func() bool) {
-	if db.clock().Mono >= db.pausedUntil && db.problem == nil {
+	if db.clock.Now().Mono >= db.pausedUntil && db.problem == nil {
 		if db.wantsSpare(db.sizeAtCheck) { // the write that makes the store grow does not wait for that
 			db.keepSpare(ctx)
 		}
 		if !db.collect(ctx, hasTime) {
-			db.pausedUntil = db.clock().Mono + int64(garbageDelay)
+			db.pausedUntil = db.clock.Now().Mono + int64(garbageDelay)
 		}
 	}
 	db.quota = 0
@@ -187,15 +175,21 @@ func (db *DB) collect(ctx context.Context, hasTime func() bool) (ok bool) {
 	if isDone, err := db.readBack(ctx, mayCall); !isDone {
 		return err == nil
 	}
-	for len(db.garbage) > 0 && db.garbage[0].dueAt <= db.clock().Mono && mayCall() {
+	for db.mayDelete(garbageDelay) && mayCall() {
 		if db.since(db.listedAt) > 5*listInterval && !db.relist(ctx) {
 			return false
 		}
-		if len(db.garbage) > 0 && db.garbage[0].dueAt <= db.clock().Mono && !db.deleteFirst(ctx) {
+		if db.mayDelete(garbageDelay) && !db.deleteFirst(ctx) {
 			return false
 		}
 	}
 	return true
+}
+
+// mayDelete reports whether the oldest garbage is due, or has waited for delay in this run. The wait counts only up to the beginning of a
+// List that has shown all live segments. A failover before that List is noticed, and a replica that takes over later has the replacement.
+func (db *DB) mayDelete(delay time.Duration) bool {
+	return len(db.garbage) > 0 && db.isIntact && db.provenAt >= min(db.garbage[0].dueAt, db.garbage[0].replacedAt+int64(delay))
 }
 
 // readBack must precede a deletion. A store that truncates large values would otherwise lose all entries in a compaction.
@@ -223,7 +217,7 @@ func (db *DB) relist(ctx context.Context) bool {
 	return db.isIntact
 }
 
-// deleteFirst deletes the oldest garbage. It is the only place that deletes a segment.
+// deleteFirst deletes the oldest garbage, for which mayDelete must be true. It is the only place that deletes a segment.
 func (db *DB) deleteFirst(ctx context.Context) (ok bool) {
 	if db.store.Delete(ctx, db.garbage[0].key()) != nil {
 		return false

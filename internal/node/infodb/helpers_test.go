@@ -127,7 +127,12 @@ func oldStore(t *testing.T, first, next int, chunks ...string) *store {
 	return s
 }
 
-func (s *store) now() core.Now {
+func (s *store) Sleep(_ context.Context, d time.Duration) bool {
+	s.elapsed += d
+	return true
+}
+
+func (s *store) Now() core.Now {
 	return core.Now{Mono: now.Mono + int64(s.elapsed), Wall: now.Wall + int64(s.elapsed)}
 }
 
@@ -178,7 +183,7 @@ func (s *store) List(_ context.Context, prefix string) ([]string, error) {
 // values returns what a start would find, without changing s.
 func (s *store) values(t *testing.T) map[string]string {
 	t.Helper()
-	found, err := infodb.New(maps.Clone(s.rows), owner, core.Timers{}, s.now).Load(t.Context(), 0)
+	found, err := infodb.New(maps.Clone(s.rows), owner, core.Timers{}, s).Load(t.Context(), 0)
 	must(t, err)
 	return valuesOf(found.Records)
 }
@@ -193,7 +198,7 @@ type node struct {
 
 func (s *store) tryStart(t *testing.T, o infodb.Owner, id uint64) (_ *node, err error) {
 	s.starts++
-	n := &node{DB: infodb.New(s, o, core.Timers{}, s.now), s: s, memory: map[string]*core.Record{}}
+	n := &node{DB: infodb.New(s, o, core.Timers{}, s), s: s, memory: map[string]*core.Record{}}
 	if n.found, err = n.Load(t.Context(), s.starts); err != nil {
 		return nil, err
 	}

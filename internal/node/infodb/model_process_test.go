@@ -59,7 +59,12 @@ func newHistory(seed uint64, tally map[string]int) *history {
 
 func (h *history) chance(percent int) bool { return h.r.IntN(100) < percent }
 
-func (h *history) now() core.Now {
+func (h *history) Sleep(_ context.Context, d time.Duration) bool {
+	h.elapsed += d
+	return true
+}
+
+func (h *history) Now() core.Now {
 	return core.Now{Mono: now.Mono + int64(h.elapsed), Wall: now.Wall + int64(h.elapsed)}
 }
 
@@ -86,7 +91,7 @@ func (readOnly) Delete(context.Context, string) error      { return errInjected 
 // restart returns what a start on r would find.
 func (h *history) restart(r rows) infodb.Contents {
 	h.tally["audits"]++
-	found, err := infodb.New(readOnly{r}, owner, core.Timers{}, h.now).Load(context.Background(), 0)
+	found, err := infodb.New(readOnly{r}, owner, core.Timers{}, h).Load(context.Background(), 0)
 	if err != nil {
 		h.violate("a start fails: %v", err)
 	}
@@ -137,7 +142,7 @@ type process struct {
 func (h *history) start(store storage.Store) *process {
 	h.starts++
 	p := &process{history: h, memory: map[string]*core.Record{}, pending: map[string]*core.Record{}}
-	p.db = infodb.New(store, owner, core.Timers{}, h.now)
+	p.db = infodb.New(store, owner, core.Timers{}, h)
 	p.db.Shrink()
 	found, err := p.db.Load(context.Background(), h.starts)
 	if err != nil {

@@ -66,7 +66,7 @@ func (f oldFailover) run(t *testing.T, logs []rows) (hasFailedOver bool) {
 		if calls++; calls == f.at && s.elapsed < time.Minute {
 			s.rows, hasFailedOver = maps.Clone(logs[f.replica]), true
 			if f.hasOther {
-				_, err := infodb.New(s.rows, owner, core.Timers{}, s.now).Load(t.Context(), 9)
+				_, err := infodb.New(s.rows, owner, core.Timers{}, s).Load(t.Context(), 9)
 				must(t, err)
 			}
 		}

@@ -168,7 +168,7 @@ func TestStartAfterSlowCompaction(t *testing.T) {
 	must(t, n.rewrite(t))
 	s.before = nil
 	s.elapsed += 9 * time.Second
-	_ = s.start(t).RetryWithRoom(t.Context(), errInjected, func() error { return errInjected })
+	_ = s.start(t).RetryWithRoom(t.Context(), errInjected, false, func() error { return errInjected })
 	delete(s.rows, slow)
 	if got := s.values(t); got["k"] != "v" {
 		t.Errorf("the store has %v, want k", got)

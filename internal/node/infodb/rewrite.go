@@ -2,7 +2,6 @@ package infodb
 
 import (
 	"context"
-	"math"
 	"slices"
 	"strings"
 
@@ -12,7 +11,7 @@ import (
 // Rewrite replaces all segments that the DB has seen with the records in all. It fails unless CanRewrite is true.
 //
 // It replaces the segments in steps, oldest first. Each step is complete in itself, and stores about as much as it replaces. So an
-// interrupted rewrite leaves nothing to clean up, and a full store needs room for only one step.
+// interrupted rewrite leaves nothing to clean up, and a full store needs room for only one step. It then waits for its garbage; see patience.
 func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Record) (err error) {
 	if db.problem != nil {
 		return db.problem
@@ -20,15 +19,15 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	if !db.CanRewrite() {
 		return errUnsettled
 	}
-	hadSpare := len(db.spares) > 0
+	hadSpare, patience := len(db.spares) > 0, newPatience(note)
 	defer func() {
 		if (hadSpare || db.isFull()) && len(db.spares) == 0 && !note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
-			db.keepSpare(ctx) // before appends take its room
+			db.restoreSpare(ctx, patience) // before appends take its room
 		}
 	}()
-	began := db.clock().Mono
 	limit := db.chunkSize
-	if db.MayBeFull(note) {
+	mayBeFull := db.MayBeFull(note)
+	if mayBeFull {
 		limit = min(limit, db.Size()/(2*spareShare))
 	}
 	parts, rest, err := db.plan(ctx, all, limit)
@@ -37,15 +36,12 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 		return err
 	}
 
-	w, size := &write{Note: note, replaces: make(set), isCompaction: true, isStep: true}, 0
+	w, size := &write{Note: note, replaces: make(set), isCompaction: true, isStep: true, mayBeFull: mayBeFull, patience: patience}, 0
 	flush := func() error {
 		if err := db.write(ctx, w); err != nil {
 			return err
 		}
-		if db.wasFull && db.fullAt >= began {
-			db.freeRoom(ctx, math.MaxInt) // spares the next step a failure
-		}
-		w, size = &write{Note: note, replaces: make(set), isCompaction: true, isStep: true}, 0
+		w, size = &write{Note: note, replaces: make(set), isCompaction: true, isStep: true, mayBeFull: mayBeFull, patience: patience}, 0
 		return nil
 	}
 	for _, p := range parts {
@@ -62,7 +58,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 		if err := flush(); err != nil {
 			return err
 		}
-		db.keepSpare(ctx)
+		db.restoreSpare(ctx, patience)
 		w.isCompaction = false
 	}
 

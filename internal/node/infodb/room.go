@@ -13,14 +13,17 @@ import (
 )
 
 // This file makes room in a full store. No error says that a store is full, and Put also fails during a failover, which is the worst
-// time to delete garbage early. A DB therefore believes it only once a deletion has cured a Put that kept failing.
+// time to delete garbage early. However often Put fails, garbage therefore waits for earlyDelay. The only exception is in patience.
 
 const (
-	// fullFor is how long the DB believes that the store is full.
+	// fullFor is how long the DB expects the store to be full.
 	fullFor = 10 * time.Minute
 
-	// earlyDelay stands in for garbageDelay while the DB only suspects it. A replica may be ten seconds behind.
-	earlyDelay = 12 * time.Second
+	// maxStalls is the number of stalls after which a rewrite no longer waits for its garbage; see patience.
+	maxStalls = 3
+
+	// fullKey says that the last write of a run has failed while garbage was too recent for deletion.
+	fullKey = "gossip.full"
 
 	// The spare is a value without meaning, whose key ends in its size. It keeps the room for one step of a rewrite, and takes
 	// 1/spareShare of the size of the entries until it is large enough for any step.
@@ -39,6 +42,29 @@ type room struct {
 	sizeAtCheck int   // the result of Size at the last Refresh
 }
 
+// patience belongs to a task that waits for garbage to become old enough, instead of failing.
+//
+// A stall is a Put that fails each second for earlyDelay, and succeeds once garbage has been deleted. A large rewrite in a full store would
+// stall for hours. After maxStalls, between which no Put has recovered by itself, the rest of that rewrite deletes garbage as soon as Put fails.
+type patience struct{ stalls int }
+
+// newPatience returns nil if a write with the given note cannot wait.
+func newPatience(note Note) *patience {
+	if note.IsFinal {
+		return nil
+	}
+	return new(patience)
+}
+
+// delay returns the time for which garbage must have waited if Put keeps failing.
+func (p *patience) delay() time.Duration {
+	if p != nil && p.stalls >= maxStalls {
+		return 0
+	}
+	return earlyDelay
+}
+
+// isFull reports whether a deletion has recently cured a Put. That may be a coincidence, so it only makes the DB look for room sooner.
 func (db *DB) isFull() bool { return db.wasFull && db.since(db.fullAt) < fullFor }
 
 // MayBeFull reports whether a failure of a write with the given note may be due to a full store. A Rewrite could then make room.
@@ -59,60 +85,84 @@ func (db *DB) AppendToFull(ctx context.Context, note Note, recs []*core.Record) 
 		return false, false
 	}
 	if !note.IsFinal {
-		db.keepSpare(ctx)
+		db.restoreSpare(ctx, new(patience))
 	}
 	return true, len(db.spares) > 0 || note.IsFinal
 }
 
 // RetryWithRoom makes room for a write of another key of the node, which has failed with err. It calls attempt after each try, and
-// returns the last error, or nil if an attempt has succeeded.
-func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error) error {
-	if db.problem != nil || len(db.garbage)+len(db.spares) == 0 {
+// returns the last error, or nil if an attempt has succeeded. With mayWait, it can take twelve seconds.
+func (db *DB) RetryWithRoom(ctx context.Context, err error, mayWait bool, attempt func() error) error {
+	if db.problem != nil {
 		return err
 	}
-	db.trustWallClock()
-	return db.retryWithRoom(ctx, err, true, attempt)
+	return db.retryWithRoom(ctx, err, true, newPatience(Note{IsFinal: !mayWait}), attempt)
 }
 
-// trustWallClock lets the time before the start count toward earlyDelay. Neither a start nor a last write can wait for that. It needs a
-// margin, because writtenAt is when a Put began, which may take a minute, and the clock of its writer may be a minute behind.
-func (db *DB) trustWallClock() {
-	if db.startedAt-db.writtenAt >= int64(2*garbageDelay+earlyDelay) {
-		for i := 0; i < len(db.garbage) && db.garbage[i].cohort != nil; i++ {
-			db.garbage[i].replacedAt = min(db.garbage[i].replacedAt, db.clock().Mono-int64(earlyDelay))
-		}
+// NoteFailedStop follows a last write that has failed. If garbage may be the cause, the next start will wait for it. Runs that are
+// shorter than earlyDelay could otherwise never make room.
+func (db *DB) NoteFailedStop(ctx context.Context) {
+	if db.problem == nil && (len(db.garbage) > 0 || db.hasNewGarbage) {
+		_ = db.store.Put(ctx, fullKey, []byte("see the key\n")) // without room for this, the start waits in RetryWithRoom
 	}
 }
 
-func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, attempt func() error) error {
+// MakeRoomAtStart waits for the garbage and deletes it, if an earlier run has ended on a full store. found is the result of Load.
+func (db *DB) MakeRoomAtStart(ctx context.Context, found Contents) {
+	hasFailed := slices.Contains(found.OtherKeys, fullKey) && db.store.Delete(ctx, fullKey) == nil
+	switch {
+	case len(db.garbage) == 0:
+	case hasFailed && db.clock.Sleep(ctx, earlyDelay):
+		db.freeRoom(ctx, math.MaxInt, earlyDelay)
+	case db.needsWholeSpare() && len(db.spares) == 0: // no write would be possible without it
+		db.restoreSpare(ctx, new(patience))
+	}
+}
+
+// retryWithRoom deletes garbage until attempt succeeds, and with mayUseSpare the spare too. It waits for the garbage unless p is nil.
+func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, p *patience, attempt func() error) error {
 	hasAny := len(db.garbage) > 0 || db.hasNewGarbage || mayUseSpare && len(db.spares) > 0
 	if !hasAny || !mayRepeat(ctx, err) || !db.relist(ctx) { // only a Put that fails after a successful List tells of no outage
 		return err
 	}
-	if err = attempt(); err == nil { // the store is unreliable rather than full
-		return nil
+	isCured, hasStalled := false, false
+	err = attempt()
+	for limit := 64; mayRepeat(ctx, err); {
+		switch {
+		case db.freeRoom(ctx, limit, p.delay()), mayUseSpare && db.isIntact && db.deleteSpares(ctx, 0):
+			err, limit = attempt(), 2*limit
+			isCured = err == nil
+		case p != nil && !hasStalled && db.isIntact && len(db.garbage) > 0:
+			hasStalled = true
+			for began := db.clock.Now().Mono; db.since(began) < earlyDelay && mayRepeat(ctx, err); err = attempt() {
+				if !db.clock.Sleep(ctx, time.Second) {
+					return err
+				}
+			}
+		default:
+			return err
+		}
 	}
-	for limit := 64; mayRepeat(ctx, err); limit *= 2 {
-		if !db.freeRoom(ctx, limit) && !(mayUseSpare && db.isIntact && db.deleteSpares(ctx, 0)) {
-			break
-		}
-		if err = attempt(); err == nil {
-			db.wasFull, db.fullAt = true, db.clock().Mono
-		}
+	if isCured {
+		db.wasFull, db.fullAt = true, db.clock.Now().Mono
+	}
+	switch {
+	case p == nil:
+	case !isCured: // the store is unreliable rather than full
+		p.stalls = 0
+	case hasStalled:
+		p.stalls++
 	}
 	return err
 }
 
-// freeRoom deletes up to limit replaced segments before they are due, and reports whether it has deleted any.
-func (db *DB) freeRoom(ctx context.Context, limit int) bool {
-	if !db.relist(ctx) || len(db.garbage) == 0 {
-		return false
-	}
-	if isDone, _ := db.readBack(ctx, func() bool { return true }); !isDone {
+// freeRoom deletes up to limit replaced segments that have waited for delay, and reports whether it has deleted any.
+func (db *DB) freeRoom(ctx context.Context, limit int, delay time.Duration) bool {
+	if isDone, _ := db.readBack(ctx, func() bool { return true }); !isDone || !db.relist(ctx) {
 		return false
 	}
 	n := 0
-	for n < limit && len(db.garbage) > 0 && (db.isFull() || db.since(db.garbage[0].replacedAt) >= earlyDelay) && db.deleteFirst(ctx) {
+	for n < limit && db.mayDelete(delay) && db.deleteFirst(ctx) {
 		n++
 	}
 	return n > 0
@@ -136,7 +186,7 @@ func (db *DB) wantsSpare(size int) bool {
 		have = db.spares[len(db.spares)-1]
 	}
 	isSmall := 2*want > 3*have || want > have && want >= db.chunkSize && have < db.chunkSize
-	return (isSmall || have > 4*max(size/spareShare, 1)) && db.clock().Mono >= db.spareAt
+	return (isSmall || have > 4*max(size/spareShare, 1)) && db.clock.Now().Mono >= db.spareAt
 }
 
 // reserve stores the spare if it is missing, before a write of the given size can take its room. In a small store, a failure matters only if
@@ -158,6 +208,13 @@ func (db *DB) reserve(ctx context.Context, size int) error {
 // keepSpare stores a spare of the right size, if it can, and deletes the others.
 func (db *DB) keepSpare(ctx context.Context) { _ = db.storeSpare(ctx) } // Tidy tries again
 
+// restoreSpare follows a compaction that has used the spare, whose room may now be taken by the garbage.
+func (db *DB) restoreSpare(ctx context.Context, p *patience) {
+	if err := db.storeSpare(ctx); err != nil {
+		_ = db.retryWithRoom(ctx, err, false, p, func() error { return db.storeSpare(ctx) }) // the next write tries again
+	}
+}
+
 // storeSpare is like keepSpare, but returns the error of its Put.
 func (db *DB) storeSpare(ctx context.Context) error {
 	want := db.spareSize(db.Size())
@@ -165,20 +222,17 @@ func (db *DB) storeSpare(ctx context.Context) error {
 		return nil
 	}
 	if want > 0 && !slices.Contains(db.spares, want) {
-		if db.isFull() && len(db.spares) == 0 {
-			db.freeRoom(ctx, math.MaxInt)
-		}
 		value := make([]byte, want)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it cannot fail, and a store cannot compress the result
 		if err := db.store.Put(ctx, sparePrefix+strconv.Itoa(want), value); err != nil {
-			db.spareAt = db.clock().Mono + int64(garbageDelay)
+			db.spareAt = db.clock.Now().Mono + int64(garbageDelay)
 			return err
 		}
 		db.spares = append(db.spares, want)
 	}
 	db.deleteSpares(ctx, want)
 	if len(db.spares) > min(want, 1) {
-		db.spareAt = db.clock().Mono + int64(garbageDelay)
+		db.spareAt = db.clock.Now().Mono + int64(garbageDelay)
 	}
 	return nil
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// A run has ended right after a compaction, whose garbage fills the store. Each later run lasts for five seconds.
+// A run has ended right after a compaction, whose garbage fills the store. Each later run lasts for five seconds, so the first cannot
+// know that the garbage is old enough.
 func TestShortRunsOnStoreFullOfGarbage(t *testing.T) {
 	for _, count := range []int{20, 1400} {
 		s := newStore()
@@ -24,6 +25,7 @@ func TestShortRunsOnStoreFullOfGarbage(t *testing.T) {
 		for range 3 {
 			s.elapsed += time.Hour
 			n = s.start(t)
+			n.MakeRoomAtStart(t.Context(), n.found)
 			n.idle(t, 5*time.Second)
 			last := note
 			last.IsFinal = true
@@ -31,10 +33,11 @@ func TestShortRunsOnStoreFullOfGarbage(t *testing.T) {
 			must(t, err)
 			recs := []*core.Record{n.change("last", strings.Repeat("v", 30_000))}
 			if n.Append(t.Context(), last, recs) != nil && n.Rewrite(t.Context(), last, n.memory) != nil {
+				n.NoteFailedStop(t.Context())
 				failed++
 			}
 		}
-		if failed > 0 {
+		if failed > 1 {
 			t.Errorf("%d entries: the last write has failed in %d of 3 runs, with %d of %d bytes live", count, failed, n.Size(), s.quota)
 		}
 	}
@@ -90,7 +93,7 @@ func TestStartOnFullStoreAfterClockWasAhead(t *testing.T) {
 	for range 3 {
 		s.elapsed += time.Hour
 		put := func() error { return s.Put(t.Context(), "gossip.other", []byte("1")) }
-		if err := s.start(t).RetryWithRoom(t.Context(), put(), put); err != nil {
+		if err := s.start(t).RetryWithRoom(t.Context(), put(), true, put); err != nil {
 			t.Errorf("RetryWithRoom = %v, want nil", err)
 		}
 	}

@@ -122,14 +122,15 @@ func list(ctx context.Context, store storage.Store) ([]string, error) {
 
 // A listing is the result of one List.
 type listing struct {
-	segments map[id]bool
-	others   []string // the keys that are not those of segments, sorted
-	at       int64    // the monotonic time at which List returned
+	segments  map[id]bool
+	others    []string // the keys that are not those of segments, sorted
+	began, at int64    // the monotonic times at which List began and returned
 }
 
 func (db *DB) list(ctx context.Context) (listing, error) {
+	began := db.clock.Now().Mono
 	keys, err := list(ctx, db.store)
-	l := listing{segments: make(map[id]bool, len(keys)), at: db.clock().Mono}
+	l := listing{segments: make(map[id]bool, len(keys)), began: began, at: db.clock.Now().Mono}
 	for _, key := range keys {
 		if x, ok := parseID(key); ok {
 			l.segments[x] = true

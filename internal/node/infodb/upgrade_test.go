@@ -244,7 +244,7 @@ func TestFailoverWhileClosing(t *testing.T) {
 			// The first Put of this process is on its way. A second process starts, and crashes with its Put of the copy under way.
 			var late []byte
 			other := &copyHolder{rows: s.rows, held: &late}
-			_, err := infodb.New(other, owner, core.Timers{}, s.now).Load(t.Context(), 9)
+			_, err := infodb.New(other, owner, core.Timers{}, s).Load(t.Context(), 9)
 			must(t, err)
 			s.before, s.rows = nil, oldStore(t, 1, 3, log, blank).rows
 			if late != nil {

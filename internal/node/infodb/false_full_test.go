@@ -1,0 +1,135 @@
+package infodb_test
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// The store has no quota, and all clocks agree.
+func TestFailingPutsAreNoFullStore(t *testing.T) {
+	for _, where := range []string{"start", "rewrite"} {
+		s := newStore()
+		n := s.start(t)
+		n.fill(t, 30, 10_000)
+		n.idle(t, 10*time.Minute)
+		replica, fails := maps.Clone(s.rows), 0
+		s.before = func(method, key string) error {
+			if method == "Delete" {
+				delete(replica, key)
+			}
+			if method == "Put" && fails > 0 && !strings.HasPrefix(key, "gossip.spare.") {
+				fails--
+				return errInjected
+			}
+			return nil
+		}
+		if where == "start" {
+			must(t, n.rewrite(t))
+			n, fails = s.start(t), 2
+			put := func() error { return s.Put(t.Context(), "gossip.other", []byte("1")) }
+			must(t, n.RetryWithRoom(t.Context(), put(), true, put))
+			n.idle(t, 2*time.Second)
+		} else {
+			fails = 3
+			_ = n.rewrite(t)
+			s.elapsed += time.Second
+			must(t, n.rewrite(t))
+		}
+		if s.before, s.rows = nil, replica; len(s.values(t)) != 30 {
+			t.Errorf("%s: the replica has %d entries, want 30", where, len(s.values(t)))
+		}
+	}
+}
+
+// TestFailoverWhilePutFails plays runs of any length, whose wall clocks are off by up to a day, on a store whose calls are slow and whose
+// Put fails at random. At each Delete, the worst replica must have every entry: it has all deletions, and no Put of the last ten seconds.
+func TestFailoverWhilePutFails(t *testing.T) {
+	count, first := histories(t)
+	deletions := 0
+	for seed := first; seed < first+max(count/10, 20); seed++ {
+		r, s := rand.New(rand.NewPCG(seed, 0)), newStore()
+		const entries = 12
+		n := s.start(t)
+		n.Shrink()
+		n.fill(t, entries, 100)
+		s.elapsed += time.Minute
+
+		storedAt, failures := map[string]time.Duration{}, 0.0
+		s.before = func(method, key string) error {
+			if r.IntN(200) == 0 {
+				s.elapsed += 4 * time.Second
+			}
+			if method == "Put" {
+				if storedAt[key] = s.elapsed; r.Float64() < failures {
+					return errInjected
+				}
+			}
+			if method == "Delete" && strings.HasPrefix(key, "gossip.log.") {
+				deletions++
+				replica := &store{rows: maps.Clone(s.rows)}
+				maps.DeleteFunc(replica.rows, func(k string, _ []byte) bool { return k == key || storedAt[k] >= s.elapsed-maxLag })
+				if got := len(replica.values(t)); got != entries {
+					t.Fatalf("seed %d: once %s is deleted, the replica has %d entries, want %d", seed, key, got, entries)
+				}
+			}
+			return nil
+		}
+		for range 25 {
+			failures = 0
+			n = s.startBehind(t, time.Duration(r.IntN(3)-1)*24*time.Hour)
+			n.Shrink()
+			n.MakeRoomAtStart(t.Context(), n.found)
+			failures = []float64{0, 0.3, 0.6, 0.9}[r.IntN(4)]
+			put := func() error { return s.Put(t.Context(), "gossip.other", []byte("1")) }
+			_ = n.RetryWithRoom(t.Context(), put(), r.IntN(2) == 0, put) // any write may fail
+			for left := r.IntN(6); left >= 0; left-- {
+				note := note
+				note.IsFinal = left == 0
+				_, _ = n.Refresh(t.Context(), owner.Cluster, false, false)
+				err := n.Append(t.Context(), note, []*core.Record{n.change("k0", fmt.Sprint(seed, left))})
+				if err != nil || r.IntN(3) == 0 {
+					err = n.Rewrite(t.Context(), note, n.memory)
+				}
+				if errors.Is(err, errInjected) && note.IsFinal && r.IntN(2) == 0 {
+					n.NoteFailedStop(t.Context())
+				}
+				n.idle(t, []time.Duration{0, 0, time.Second, 5 * time.Second}[r.IntN(4)])
+			}
+		}
+	}
+	if deletions == 0 {
+		t.Error("no history has deleted a segment")
+	}
+}
+
+// A rewrite in a full store waits for its garbage, but not at each of its many steps.
+func TestRewriteOfFullStoreStallsBriefly(t *testing.T) {
+	s := newStore()
+	n := s.start(t)
+	n.fill(t, 1400, 10_000)
+	n.idle(t, 10*time.Minute)
+	s.quota = s.size() + 100_000
+	for !n.MayBeFull(note) {
+		_ = n.tryAppend(t, n.change("k0", strings.Repeat("v", 200_000)))
+	}
+	n.change("k0", "v")
+	began, waits := s.elapsed, 0
+	s.before = func(method, key string) error {
+		if method == "Delete" && strings.HasPrefix(key, "gossip.log.") && waits == 0 {
+			waits = int((s.elapsed - began) / time.Second)
+		}
+		return nil
+	}
+	must(t, n.rewrite(t))
+	if took := s.elapsed - began; waits != 12 || took < 36*time.Second || took > time.Minute {
+		t.Errorf("the first deletion came after %d s, and the rewrite took %v; want 12 s, and 36 s to a minute", waits, took)
+	}
+	n.check(t)
+}
