@@ -1,7 +1,6 @@
 package infodb_test
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -34,7 +33,7 @@ func TestFailingPutsAreNoFullStore(t *testing.T) {
 			must(t, n.rewrite(t))
 			n, fails = s.start(t), 2
 			put := func() error { return s.Put(t.Context(), "gossip.other", []byte("1")) }
-			must(t, n.RetryWithRoom(t.Context(), put(), true, put))
+			must(t, n.RetryWithRoom(t.Context(), put(), put))
 			n.idle(t, 2*time.Second)
 		} else {
 			fails = 3
@@ -61,13 +60,14 @@ func TestFailoverWhilePutFails(t *testing.T) {
 		n.fill(t, entries, 100)
 		s.elapsed += time.Minute
 
-		storedAt, failures := map[string]time.Duration{}, 0.0
+		storedAt, failures, timeout := map[string]time.Duration{}, 0.0, time.Duration(r.IntN(2))*4*time.Second
 		s.before = func(method, key string) error {
 			if r.IntN(200) == 0 {
 				s.elapsed += 4 * time.Second
 			}
 			if method == "Put" {
 				if storedAt[key] = s.elapsed; r.Float64() < failures {
+					s.elapsed += timeout
 					return errInjected
 				}
 			}
@@ -85,20 +85,16 @@ func TestFailoverWhilePutFails(t *testing.T) {
 			failures = 0
 			n = s.startBehind(t, time.Duration(r.IntN(3)-1)*24*time.Hour)
 			n.Shrink()
-			n.MakeRoomAtStart(t.Context(), n.found)
 			failures = []float64{0, 0.3, 0.6, 0.9}[r.IntN(4)]
 			put := func() error { return s.Put(t.Context(), "gossip.other", []byte("1")) }
-			_ = n.RetryWithRoom(t.Context(), put(), r.IntN(2) == 0, put) // any write may fail
+			_ = n.RetryWithRoom(t.Context(), put(), put) // any write may fail
 			for left := r.IntN(6); left >= 0; left-- {
 				note := note
 				note.IsFinal = left == 0
 				_, _ = n.Refresh(t.Context(), owner.Cluster, false, false)
 				err := n.Append(t.Context(), note, []*core.Record{n.change("k0", fmt.Sprint(seed, left))})
 				if err != nil || r.IntN(3) == 0 {
-					err = n.Rewrite(t.Context(), note, n.memory)
-				}
-				if errors.Is(err, errInjected) && note.IsFinal && r.IntN(2) == 0 {
-					n.NoteFailedStop(t.Context())
+					_ = n.Rewrite(t.Context(), note, n.memory)
 				}
 				n.idle(t, []time.Duration{0, 0, time.Second, 5 * time.Second}[r.IntN(4)])
 			}

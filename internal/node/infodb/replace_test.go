@@ -168,8 +168,14 @@ func TestStartAfterSlowCompaction(t *testing.T) {
 	must(t, n.rewrite(t))
 	s.before = nil
 	s.elapsed += 9 * time.Second
-	_ = s.start(t).RetryWithRoom(t.Context(), errInjected, false, func() error { return errInjected })
-	delete(s.rows, slow)
+	began := s.elapsed
+	s.before = func(method, _ string) error {
+		if method == "Delete" && s.elapsed < began+time.Second { // later, the replica has the compaction
+			delete(s.rows, slow)
+		}
+		return nil
+	}
+	_ = s.start(t).RetryWithRoom(t.Context(), errInjected, func() error { return errInjected })
 	if got := s.values(t); got["k"] != "v" {
 		t.Errorf("the store has %v, want k", got)
 	}

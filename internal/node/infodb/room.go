@@ -2,7 +2,6 @@ package infodb
 
 import (
 	"context"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -22,8 +21,9 @@ const (
 	// maxStalls is the number of stalls after which a rewrite no longer waits for its garbage; see patience.
 	maxStalls = 3
 
-	// fullKey says that the last write of a run has failed while garbage was too recent for deletion.
-	fullKey = "gossip.full"
+	// During a stall, Put is tried at intervals of stallPoll, and at least stallAttempts times, however slowly it fails.
+	stallPoll     = 500 * time.Millisecond
+	stallAttempts = 20
 
 	// The spare is a value without meaning, whose key ends in its size. It keeps the room for one step of a rewrite, and takes
 	// 1/spareShare of the size of the entries until it is large enough for any step.
@@ -44,8 +44,9 @@ type room struct {
 
 // patience belongs to a task that waits for garbage to become old enough, instead of failing.
 //
-// A stall is a Put that fails each second for earlyDelay, and succeeds once garbage has been deleted. A large rewrite in a full store would
-// stall for hours. After maxStalls, between which no Put has recovered by itself, the rest of that rewrite deletes garbage as soon as Put fails.
+// A stall is a Put that fails at every attempt for earlyDelay, and succeeds as soon as garbage has been deleted. A large rewrite in a full
+// store would stall for hours. After maxStalls, between which no Put has recovered without a deletion, the rest of that rewrite
+// deletes garbage whenever Put fails. A store with free space gets there only if it behaves like a full one for over sixty calls.
 type patience struct{ stalls int }
 
 // newPatience returns nil if a write with the given note cannot wait.
@@ -54,6 +55,11 @@ func newPatience(note Note) *patience {
 		return nil
 	}
 	return new(patience)
+}
+
+// duration returns the length of the next stall. It varies, so that a fault with a fixed period does not end with each.
+func (p *patience) duration() time.Duration {
+	return earlyDelay + time.Duration(p.stalls)*1500*time.Millisecond
 }
 
 // delay returns the time for which garbage must have waited if Put keeps failing.
@@ -91,32 +97,12 @@ func (db *DB) AppendToFull(ctx context.Context, note Note, recs []*core.Record) 
 }
 
 // RetryWithRoom makes room for a write of another key of the node, which has failed with err. It calls attempt after each try, and
-// returns the last error, or nil if an attempt has succeeded. With mayWait, it can take twelve seconds.
-func (db *DB) RetryWithRoom(ctx context.Context, err error, mayWait bool, attempt func() error) error {
+// returns the last error, or nil if an attempt has succeeded. It waits for garbage if need be.
+func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error) error {
 	if db.problem != nil {
 		return err
 	}
-	return db.retryWithRoom(ctx, err, true, newPatience(Note{IsFinal: !mayWait}), attempt)
-}
-
-// NoteFailedStop follows a last write that has failed. If garbage may be the cause, the next start will wait for it. Runs that are
-// shorter than earlyDelay could otherwise never make room.
-func (db *DB) NoteFailedStop(ctx context.Context) {
-	if db.problem == nil && (len(db.garbage) > 0 || db.hasNewGarbage) {
-		_ = db.store.Put(ctx, fullKey, []byte("see the key\n")) // without room for this, the start waits in RetryWithRoom
-	}
-}
-
-// MakeRoomAtStart waits for the garbage and deletes it, if an earlier run has ended on a full store. found is the result of Load.
-func (db *DB) MakeRoomAtStart(ctx context.Context, found Contents) {
-	hasFailed := slices.Contains(found.OtherKeys, fullKey) && db.store.Delete(ctx, fullKey) == nil
-	switch {
-	case len(db.garbage) == 0:
-	case hasFailed && db.clock.Sleep(ctx, earlyDelay):
-		db.freeRoom(ctx, math.MaxInt, earlyDelay)
-	case db.needsWholeSpare() && len(db.spares) == 0: // no write would be possible without it
-		db.restoreSpare(ctx, new(patience))
-	}
+	return db.retryWithRoom(ctx, err, true, new(patience), attempt)
 }
 
 // retryWithRoom deletes garbage until attempt succeeds, and with mayUseSpare the spare too. It waits for the garbage unless p is nil.
@@ -134,10 +120,12 @@ func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, p 
 			isCured = err == nil
 		case p != nil && !hasStalled && db.isIntact && len(db.garbage) > 0:
 			hasStalled = true
-			for began := db.clock.Now().Mono; db.since(began) < earlyDelay && mayRepeat(ctx, err); err = attempt() {
-				if !db.clock.Sleep(ctx, time.Second) {
+			began := db.clock.Now().Mono
+			for n := 0; (n < stallAttempts || db.since(began) < p.duration()) && mayRepeat(ctx, err); n++ {
+				if !db.clock.Sleep(ctx, stallPoll) {
 					return err
 				}
+				err = attempt()
 			}
 		default:
 			return err

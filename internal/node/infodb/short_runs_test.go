@@ -11,8 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// A run has ended right after a compaction, whose garbage fills the store. Each later run lasts for five seconds, so the first cannot
-// know that the garbage is old enough.
+// A run has ended right after a compaction, whose garbage fills the store. Only a run of twelve seconds can know that this is old enough.
 func TestShortRunsOnStoreFullOfGarbage(t *testing.T) {
 	for _, count := range []int{20, 1400} {
 		s := newStore()
@@ -21,24 +20,18 @@ func TestShortRunsOnStoreFullOfGarbage(t *testing.T) {
 		n.idle(t, 10*time.Minute)
 		must(t, n.rewrite(t))
 		s.quota = s.size() + 2000 // the incarnation still fits
-		failed := 0
-		for range 3 {
+		for _, runs := range []time.Duration{5 * time.Second, 12 * time.Second} {
 			s.elapsed += time.Hour
 			n = s.start(t)
-			n.MakeRoomAtStart(t.Context(), n.found)
-			n.idle(t, 5*time.Second)
+			n.idle(t, runs)
 			last := note
 			last.IsFinal = true
 			_, err := n.Refresh(t.Context(), owner.Cluster, true, true)
 			must(t, err)
-			recs := []*core.Record{n.change("last", strings.Repeat("v", 30_000))}
-			if n.Append(t.Context(), last, recs) != nil && n.Rewrite(t.Context(), last, n.memory) != nil {
-				n.NoteFailedStop(t.Context())
-				failed++
+			err = n.Append(t.Context(), last, []*core.Record{n.change("last", strings.Repeat("v", 30_000))})
+			if got, want := err == nil, runs >= 12*time.Second; got != want || len(s.values(t)) < count {
+				t.Errorf("%d entries, run of %v: the last write = %v, and the store has %d entries", count, runs, err, len(s.values(t)))
 			}
-		}
-		if failed > 1 {
-			t.Errorf("%d entries: the last write has failed in %d of 3 runs, with %d of %d bytes live", count, failed, n.Size(), s.quota)
 		}
 	}
 }
@@ -93,7 +86,7 @@ func TestStartOnFullStoreAfterClockWasAhead(t *testing.T) {
 	for range 3 {
 		s.elapsed += time.Hour
 		put := func() error { return s.Put(t.Context(), "gossip.other", []byte("1")) }
-		if err := s.start(t).RetryWithRoom(t.Context(), put(), true, put); err != nil {
+		if err := s.start(t).RetryWithRoom(t.Context(), put(), put); err != nil {
 			t.Errorf("RetryWithRoom = %v, want nil", err)
 		}
 	}

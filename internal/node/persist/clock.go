@@ -9,11 +9,17 @@ import (
 )
 
 // dbClock is the node's clock, for the goroutines that use the Store.
-type dbClock struct{ *jobs.Runner }
+type dbClock struct {
+	*jobs.Runner
+	isManual bool // whether a wait might never end
+}
 
 var _ infodb.Clock = dbClock{}
 
 func (c dbClock) Sleep(ctx context.Context, d time.Duration) bool {
+	if c.isManual {
+		return false
+	}
 	elapsed := make(chan struct{})
 	timer := c.Source.AfterFunc(d, func() { close(elapsed) })
 	defer timer.Stop()

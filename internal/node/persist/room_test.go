@@ -174,10 +174,11 @@ func TestCrashInCompactionLeavesRoom(t *testing.T) {
 	for _, values := range crashes[:3] {
 		wantBurstStored(t, maps.Clone(values), quota, 1400)
 		keys.wantStored(t, maps.Clone(values), quota)
-		withHost(t, func(h *host) { // a run that ends before it may delete the garbage on its own account
+		withHost(t, func(h *host) { // a run that ends before the garbage is due
 			time.Sleep(time.Hour)
 			h.values, h.cfg.Store = values, &limitedDisk{&h.disk, quota}
 			h.start()
+			h.pass(12 * time.Second)
 			h.change("klast=1")
 			h.stop()
 			if err := h.Entries.ReportFinal(); err != nil {
@@ -232,4 +233,60 @@ func TestPatchLeavesRoom(t *testing.T) {
 		h.pass(time.Minute)
 		h.confirm(t, "knew=1", 2*time.Minute)
 	})
+}
+
+// Put fails for one second, late in the compaction of a store that is 90% full.
+func TestFailureAfterStalls(t *testing.T) {
+	withHost(t, func(h *host) {
+		var began, faultAt time.Time
+		h.fillNearly(20, func(method, key string) bool {
+			if began.IsZero() || method != "Put" {
+				return false
+			}
+			if faultAt.IsZero() && time.Since(began) > 36*time.Second && strings.HasPrefix(key, "gossip.log.") {
+				faultAt = time.Now()
+			}
+			return !faultAt.IsZero() && time.Since(faultAt) < time.Second
+		})
+		h.start()
+		defer h.stop()
+		h.pass(3 * time.Minute)
+		began = time.Now()
+		h.burst(2000, "w")
+		h.confirm(t, "knew=1", 20*time.Minute)
+		if took := time.Since(faultAt) - time.Second; faultAt.IsZero() || took > 2*time.Minute {
+			t.Errorf("the fault began after %v, and the node stored again %v after its end", faultAt.Sub(began), took)
+		}
+	})
+}
+
+// A crash in a compaction has left no spare, and garbage in its room. Each later run gets ten seconds, as from a deadline of its start.
+func TestLoadDoesNotWaitForRoom(t *testing.T) {
+	var values map[string][]byte
+	var quota int
+	withHost(t, func(h *host) {
+		quota = h.fillNearly(14, failing(0, "", ""))
+		h.start()
+		defer h.stop()
+		h.pass(3 * time.Minute)
+		h.burst(1400, "w")
+		h.pass(30 * time.Second)
+		values = h.clone().values
+	})
+	loads := 0
+	for range 5 {
+		withHost(t, func(h *host) {
+			time.Sleep(time.Hour)
+			h.values, h.cfg.Store = values, &limitedDisk{&h.disk, quota}
+			defer time.AfterFunc(10*time.Second, h.cancel).Stop()
+			began := time.Now()
+			if _, _ = h.load(); time.Since(began) < 10*time.Second {
+				loads++
+			}
+			values = h.clone().values
+		})
+	}
+	if loads == 0 {
+		t.Error("none of 5 starts has loaded the store within ten seconds")
+	}
 }
