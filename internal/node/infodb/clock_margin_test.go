@@ -67,7 +67,7 @@ func TestMarginOfLastWrite(t *testing.T) {
 				return map[string]error{"Put": errInjected}[method]
 			}
 			last := note
-			last.IsFinal = true
+			last.IsFinal, last.MayWait = true, false
 			_ = n.Append(t.Context(), last, []*core.Record{n.change("last", "v")})
 			if s.before, s.rows = nil, replica; len(s.values(t)) != 30 {
 				t.Errorf("the replica has %d entries, want 30", len(s.values(t)))

@@ -48,7 +48,7 @@ func TestFailingPutsAreNoFullStore(t *testing.T) {
 }
 
 // TestFailoverWhilePutFails plays runs of any length, whose wall clocks are off by up to a day, on a store whose calls are slow and whose
-// Put fails at random. At each Delete, the worst replica must have every entry: it has all deletions, and no Put of the last ten seconds.
+// Put fails at random or for lack of room. At each Delete, the worst replica must have every entry: it has all deletions, and no Put of the last ten seconds.
 func TestFailoverWhilePutFails(t *testing.T) {
 	count, first := histories(t)
 	deletions := 0
@@ -60,6 +60,9 @@ func TestFailoverWhilePutFails(t *testing.T) {
 		n.fill(t, entries, 100)
 		s.elapsed += time.Minute
 
+		if r.IntN(3) == 0 {
+			s.quota = 3 * s.size()
+		}
 		storedAt, failures, timeout := map[string]time.Duration{}, 0.0, time.Duration(r.IntN(2))*4*time.Second
 		s.before = func(method, key string) error {
 			if r.IntN(200) == 0 {
@@ -90,11 +93,13 @@ func TestFailoverWhilePutFails(t *testing.T) {
 			_ = n.RetryWithRoom(t.Context(), put(), put) // any write may fail
 			for left := r.IntN(6); left >= 0; left-- {
 				note := note
-				note.IsFinal = left == 0
+				note.IsFinal, note.MayWait = left == 0, left > 0 && r.IntN(2) == 0
 				_, _ = n.Refresh(t.Context(), owner.Cluster, false, false)
 				err := n.Append(t.Context(), note, []*core.Record{n.change("k0", fmt.Sprint(seed, left))})
 				if err != nil || r.IntN(3) == 0 {
 					_ = n.Rewrite(t.Context(), note, n.memory)
+				} else if r.IntN(3) == 0 {
+					_ = n.Compact(t.Context(), note, n.memory, nil)
 				}
 				n.idle(t, []time.Duration{0, 0, time.Second, 5 * time.Second}[r.IntN(4)])
 			}
@@ -105,27 +110,33 @@ func TestFailoverWhilePutFails(t *testing.T) {
 	}
 }
 
-// A rewrite in a full store waits for its garbage, but not at each of its many steps.
-func TestRewriteOfFullStoreStallsBriefly(t *testing.T) {
-	s := newStore()
-	n := s.start(t)
-	n.fill(t, 1400, 10_000)
-	n.idle(t, 10*time.Minute)
-	s.quota = s.size() + 100_000
-	for !n.MayBeFull(note) {
-		_ = n.tryAppend(t, n.change("k0", strings.Repeat("v", 200_000)))
-	}
-	n.change("k0", "v")
-	began, waits := s.elapsed, 0
-	s.before = func(method, key string) error {
-		if method == "Delete" && strings.HasPrefix(key, "gossip.log.") && waits == 0 {
-			waits = int((s.elapsed - began) / time.Second)
+// The store is full of obsolete records, which are all in its newest segments, or spread over all of them.
+func TestCompactOfFullStoreIsBrief(t *testing.T) {
+	const count, size = 3000, 10_000
+	for name, hot := range map[string]func(i int) int{
+		"newest": func(i int) int { return count - 1 - i%300*2 },
+		"spread": func(i int) int { return i * 7 % count },
+	} {
+		s := newStore()
+		n := s.start(t)
+		n.fill(t, count, size)
+		n.idle(t, 10*time.Minute)
+		s.quota = s.size() * 10 / 9
+		compactions := 0
+		for i := 0; compactions < 4; i += 20 {
+			var recs []*core.Record
+			for j := range 20 {
+				recs = append(recs, n.change(fmt.Sprint("k", hot(i+j)), fmt.Sprintf("%*d", size, i)))
+			}
+			if n.tryAppend(t, recs...) == nil || n.tryAppend(t, recs...) == nil {
+				continue
+			}
+			compactions++
+			began := s.elapsed
+			if err := n.Compact(t.Context(), note, n.memory, recs); err != nil || s.elapsed-began > 90*time.Second {
+				t.Fatalf("%s: Compact = %v after %v, want nil within 90 s", name, err, s.elapsed-began)
+			}
 		}
-		return nil
+		n.check(t)
 	}
-	must(t, n.rewrite(t))
-	if took := s.elapsed - began; waits != 12 || took < 36*time.Second || took > time.Minute {
-		t.Errorf("the first deletion came after %d s, and the rewrite took %v; want 12 s, and 36 s to a minute", waits, took)
-	}
-	n.check(t)
 }

@@ -19,7 +19,7 @@ import (
 var (
 	owner = infodb.Owner{Node: 7, Name: "web-1", Cluster: "prod"}
 	now   = core.Now{Mono: 1, Wall: 2 * core.FirstTime}
-	note  = infodb.Note{Cluster: owner.Cluster, IsReady: true}
+	note  = infodb.Note{Cluster: owner.Cluster, IsReady: true, MayWait: true}
 
 	errInjected = errors.New("injected")
 	errFull     = errors.New("no space left")
@@ -126,6 +126,8 @@ func oldStore(t *testing.T, first, next int, chunks ...string) *store {
 	}
 	return s
 }
+
+func (*store) IsManual() bool { return false }
 
 func (s *store) Sleep(_ context.Context, d time.Duration) bool {
 	s.elapsed += d
@@ -234,7 +236,7 @@ func (n *node) tryAppend(t *testing.T, recs ...*core.Record) error {
 	found, err := n.Refresh(t.Context(), owner.Cluster, false, false)
 	n.adopt(found)
 	if err == nil {
-		err = n.Append(t.Context(), note, recs)
+		err = n.Append(t.Context(), infodb.Note{Cluster: note.Cluster, IsReady: true}, recs)
 	}
 	if err == nil {
 		n.Tidy(t.Context(), func() bool { return false })

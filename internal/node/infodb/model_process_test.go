@@ -59,6 +59,8 @@ func newHistory(seed uint64, tally map[string]int) *history {
 
 func (h *history) chance(percent int) bool { return h.r.IntN(100) < percent }
 
+func (*history) IsManual() bool { return false }
+
 func (h *history) Sleep(_ context.Context, d time.Duration) bool {
 	h.elapsed += d
 	return true
@@ -224,9 +226,11 @@ func (p *process) store(isRewrite bool) (err error) {
 	recs := sortedRecords(p.pending)
 	if isRewrite {
 		err = p.rewrite(ctx)
+	} else if p.chance(10) {
+		err = p.compact(ctx, recs)
 	} else if err = p.db.Append(ctx, note, recs); err != nil && p.isRetry && p.db.MayBeFull(note) {
 		isStored, hasRoom := p.db.AppendToFull(ctx, note, recs)
-		if !hasRoom && p.rewrite(ctx) == nil || isStored {
+		if !hasRoom && p.compact(ctx, recs) == nil || isStored {
 			err = nil
 		}
 	}
@@ -243,6 +247,11 @@ func (p *process) store(isRewrite bool) (err error) {
 	p.isLost, p.isDue = false, false
 	p.db.Tidy(ctx, func() bool { return p.chance(90) })
 	return nil
+}
+
+func (p *process) compact(ctx context.Context, recs []*core.Record) error {
+	p.tally["partial compactions"]++
+	return p.db.Compact(ctx, note, p.memory, recs)
 }
 
 func (p *process) rewrite(ctx context.Context) error {

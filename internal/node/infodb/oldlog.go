@@ -154,7 +154,7 @@ func (db *DB) checkReplacedChunks(ctx context.Context) error {
 	if isFailure(err) {
 		return err
 	}
-	if err != nil || newKeyReader().eachKey(s, func(string) {}) != nil || s.Seq <= current[len(current)-1].Seq {
+	if err != nil || newKeyReader().eachKey(s, func(string, int) {}) != nil || s.Seq <= current[len(current)-1].Seq {
 		return nil
 	}
 	return fmt.Errorf("%w: an earlier release has written %q after the upgrade; if it has run on a restored backup, "+

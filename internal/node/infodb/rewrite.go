@@ -11,59 +11,36 @@ import (
 // Rewrite replaces all segments that the DB has seen with the records in all. It fails unless CanRewrite is true.
 //
 // It replaces the segments in steps, oldest first. Each step is complete in itself, and stores about as much as it replaces. So an
-// interrupted rewrite leaves nothing to clean up, and a full store needs room for only one step. It then waits for its garbage; see patience.
+// interrupted rewrite leaves nothing to clean up, and a full store needs room for only one step.
 func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Record) (err error) {
-	if db.problem != nil {
-		return db.problem
-	}
-	if !db.CanRewrite() {
-		return errUnsettled
-	}
-	hadSpare, patience := len(db.spares) > 0, newPatience(note)
-	defer func() {
-		if (hadSpare || db.isFull()) && len(db.spares) == 0 && !note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
-			db.restoreSpare(ctx, patience) // before appends take its room
-		}
-	}()
-	limit := db.chunkSize
-	mayBeFull := db.MayBeFull(note)
-	if mayBeFull {
-		limit = min(limit, db.Size()/(2*spareShare))
-	}
-	parts, rest, err := db.plan(ctx, all, limit)
-	attempted := db.last.n
+	c, err := db.beginCompaction(ctx, note, all)
 	if err != nil {
 		return err
 	}
-
-	w, size := &write{Note: note, replaces: make(set), isCompaction: true, isStep: true, mayBeFull: mayBeFull, patience: patience}, 0
-	flush := func() error {
-		if err := db.write(ctx, w); err != nil {
-			return err
-		}
-		w, size = &write{Note: note, replaces: make(set), isCompaction: true, isStep: true, mayBeFull: mayBeFull, patience: patience}, 0
-		return nil
-	}
-	for _, p := range parts {
-		if len(w.replaces) > 0 && size+p.size > limit {
-			if err := flush(); err != nil {
+	defer func() { c.end(ctx, err) }()
+	attempted := db.last.n
+	for _, p := range c.parts {
+		if c.isStepFull(p) {
+			if err := c.flush(ctx); err != nil {
 				return err
 			}
 		}
-		w.recs, size = append(w.recs, p.recs...), size+p.size
-		w.replaces.addAll(p.segments)
+		c.include(p)
 	}
-	if len(rest) > 0 && len(parts) > 0 && db.MayBeFull(note) {
+	if len(c.rest) > 0 && len(c.parts) > 0 && db.MayBeFull(note) {
 		// The new keys must not take the room of the spare, or the store could never be compacted again.
-		if err := flush(); err != nil {
+		if err := c.flush(ctx); err != nil {
 			return err
 		}
-		db.restoreSpare(ctx, patience)
-		w.isCompaction = false
+		if !note.IsFinal {
+			db.restoreSpare(ctx)
+		}
+		c.step.isCompaction = false
 	}
 
 	// Only now that all records are stored is it safe to replace the segments whose contents the DB has not looked at.
-	w.recs, w.isStep, w.endsRecovery = append(w.recs, rest...), false, true
+	w := c.step
+	w.recs, w.isStep, w.endsRecovery = append(w.recs, c.rest...), false, true
 	w.replaces = union(w.replaces, db.former)
 	w.replaces.addSpan(db.last.run, span{1, attempted}) // includes the failed calls of Put, which may yet take effect
 	if err := db.write(ctx, w); err != nil {
@@ -74,11 +51,75 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	return nil
 }
 
+// A compaction stores parts in steps.
+type compaction struct {
+	db        *DB
+	note      Note
+	mayBeFull bool // the result of DB.MayBeFull at its beginning
+	hadSpare  bool
+	limit     int // of the size of a step in bytes, unless it has a single part
+
+	parts []part         // the results of plan
+	rest  []*core.Record // likewise
+
+	step *write // the parts that have yet to be stored
+	size int    // of their records
+}
+
+func (db *DB) beginCompaction(ctx context.Context, note Note, all map[string]*core.Record) (c *compaction, err error) {
+	if db.problem != nil {
+		return nil, db.problem
+	}
+	if !db.CanRewrite() {
+		return nil, errUnsettled
+	}
+	c = &compaction{db: db, note: note, mayBeFull: db.MayBeFull(note), hadSpare: len(db.spares) > 0, limit: db.chunkSize}
+	if c.mayBeFull {
+		c.limit = min(c.limit, db.Size()/(2*spareShare))
+	}
+	c.beginStep()
+	c.parts, c.rest, err = db.plan(ctx, all, c.limit)
+	return c, err
+}
+
+func (c *compaction) beginStep() {
+	c.step, c.size = &write{Note: c.note, replaces: make(set), isCompaction: true, isStep: true, mayBeFull: c.mayBeFull}, 0
+}
+
+// isStepFull reports whether p must wait for the next step.
+func (c *compaction) isStepFull(p part) bool {
+	return len(c.step.replaces) > 0 && c.size+p.size > c.limit
+}
+
+// include adds p to the current step.
+func (c *compaction) include(p part) {
+	c.step.recs, c.size = append(c.step.recs, p.recs...), c.size+p.size
+	c.step.replaces.addAll(p.segments)
+}
+
+// flush stores the current step.
+func (c *compaction) flush(ctx context.Context) error {
+	defer c.beginStep()
+	return c.db.write(ctx, c.step)
+}
+
+// end stores the spare again, before appends take its room. err is the result of the compaction.
+func (c *compaction) end(ctx context.Context, err error) {
+	if db := c.db; (c.hadSpare || db.isFull()) && len(db.spares) == 0 && !c.note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
+		db.restoreSpare(ctx)
+	}
+}
+
 // A part is the smallest unit of a rewrite: some segments, and the records that must be stored in order to replace them.
 type part struct {
 	segments set
 	recs     []*core.Record
 	size     int // of recs, in bytes
+	weight   int // of the records in the segments, or 0 if unknown
+
+	// isDependent is false if the part may also be stored before the earlier ones. No earlier segment then holds one of its
+	// keys, or has a value that its garbage-collected tombstone hides.
+	isDependent bool
 }
 
 // plan divides a rewrite into parts, which must be stored in order. It also returns the records of all that are in no part, because the
@@ -114,6 +155,8 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 		dropped  = make(map[string]holder)
 		recs     = make([][]*core.Record, len(db.live)) // the records that have gone with each segment at some point
 		counts   = make([]int, len(db.live))            // the number of records in each segment
+		weights  = make([]int, len(db.live))            // of those records
+		depends  = make([]bool, len(db.live))           // see part.isDependent
 		joins    = make([]int, len(db.live))            // the last segment that must be in the same part as each
 	)
 	for i, live := range oldestFirst(db.live) {
@@ -126,8 +169,9 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 			return holder{h.index, true}
 		}
 		if err == nil {
-			err = reader.eachKey(s, func(key string) {
+			err = reader.eachKey(s, func(key string, weight int) {
 				counts[i]++
+				weights[i] += weight
 				if rec := all[key]; rec != nil {
 					h, isKnown := kept[rec]
 					moved := move(h, isKnown)
@@ -137,10 +181,11 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 					if kept[rec] = moved; !isKnown || moved.index != h.index {
 						recs[i] = append(recs[i], rec)
 					}
+					depends[i] = depends[i] || int(moved.index) != i
 					return
 				}
 				h, isKnown := dropped[key]
-				h = move(h, isKnown)
+				h, depends[i] = move(h, isKnown), depends[i] || isKnown
 				dropped[strings.Clone(key)], joins[h.index] = h, i
 			})
 			s.chunk = nil
@@ -168,6 +213,8 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) 
 		p := &parts[len(parts)-1]
 		p.segments.add(s.id)
 		p.recs, p.size = append(p.recs, held...), p.size+sizeOf(held)
+		p.weight += weights[i]
+		p.isDependent = p.isDependent || depends[i] || s.isOld()
 	}
 	// A step that replaces one empty segment with another frees nothing, and each failed rewrite would lengthen the headers.
 	if len(obsolete) == 1 && counts[obsolete[0]] == 0 && !segments[obsolete[0]].isOld() && len(parts) > 1 {

@@ -12,18 +12,14 @@ import (
 )
 
 // This file makes room in a full store. No error says that a store is full, and Put also fails during a failover, which is the worst
-// time to delete garbage early. However often Put fails, garbage therefore waits for earlyDelay. The only exception is in patience.
+// time to delete garbage early. However often Put fails, garbage therefore waits for earlyDelay.
 
 const (
 	// fullFor is how long the DB expects the store to be full.
 	fullFor = 10 * time.Minute
 
-	// maxStalls is the number of stalls after which a rewrite no longer waits for its garbage; see patience.
-	maxStalls = 3
-
-	// During a stall, Put is tried at intervals of stallPoll, and at least stallAttempts times, however slowly it fails.
-	stallPoll     = 500 * time.Millisecond
-	stallAttempts = 20
+	// retryInterval is the time between the attempts at a Put that waits for garbage.
+	retryInterval = 2 * time.Second
 
 	// The spare is a value without meaning, whose key ends in its size. It keeps the room for one step of a rewrite, and takes
 	// 1/spareShare of the size of the entries until it is large enough for any step.
@@ -42,44 +38,16 @@ type room struct {
 	sizeAtCheck int   // the result of Size at the last Refresh
 }
 
-// patience belongs to a task that waits for garbage to become old enough, instead of failing.
-//
-// A stall is a Put that fails at every attempt for earlyDelay, and succeeds as soon as garbage has been deleted. A large rewrite in a full
-// store would stall for hours. After maxStalls, between which no Put has recovered without a deletion, the rest of that rewrite
-// deletes garbage whenever Put fails. A store with free space gets there only if it behaves like a full one for over sixty calls.
-type patience struct{ stalls int }
-
-// newPatience returns nil if a write with the given note cannot wait.
-func newPatience(note Note) *patience {
-	if note.IsFinal {
-		return nil
-	}
-	return new(patience)
-}
-
-// duration returns the length of the next stall. It varies, so that a fault with a fixed period does not end with each.
-func (p *patience) duration() time.Duration {
-	return earlyDelay + time.Duration(p.stalls)*1500*time.Millisecond
-}
-
-// delay returns the time for which garbage must have waited if Put keeps failing.
-func (p *patience) delay() time.Duration {
-	if p != nil && p.stalls >= maxStalls {
-		return 0
-	}
-	return earlyDelay
-}
-
 // isFull reports whether a deletion has recently cured a Put. That may be a coincidence, so it only makes the DB look for room sooner.
 func (db *DB) isFull() bool { return db.wasFull && db.since(db.fullAt) < fullFor }
 
-// MayBeFull reports whether a failure of a write with the given note may be due to a full store. A Rewrite could then make room.
+// MayBeFull reports whether a failure of a write with the given note may be due to a full store. Compact could then make room.
 func (db *DB) MayBeFull(note Note) bool {
 	return db.isFull() || db.failures > 1 || db.failures > 0 && note.IsFinal
 }
 
 // AppendToFull is like Append, for a store that may be full. It merges the tail, even in the room of the spare. That is cheap, and suffices
-// if a few keys keep changing. hasRoom reports whether it has. Otherwise a Rewrite must follow before appends fill the store for good.
+// if a few keys keep changing. hasRoom reports whether it has. Otherwise Compact must follow before appends fill the store for good.
 func (db *DB) AppendToFull(ctx context.Context, note Note, recs []*core.Record) (isStored, hasRoom bool) {
 	if db.problem != nil || db.unrepaired != nil || len(db.tail.ids) < 2 || sizeOf(recs) > db.tailSize/4 {
 		return false, false
@@ -91,7 +59,7 @@ func (db *DB) AppendToFull(ctx context.Context, note Note, recs []*core.Record) 
 		return false, false
 	}
 	if !note.IsFinal {
-		db.restoreSpare(ctx, new(patience))
+		db.restoreSpare(ctx)
 	}
 	return true, len(db.spares) > 0 || note.IsFinal
 }
@@ -102,52 +70,48 @@ func (db *DB) RetryWithRoom(ctx context.Context, err error, attempt func() error
 	if db.problem != nil {
 		return err
 	}
-	return db.retryWithRoom(ctx, err, true, new(patience), attempt)
+	return db.retryWithRoom(ctx, err, true, true, attempt)
 }
 
-// retryWithRoom deletes garbage until attempt succeeds, and with mayUseSpare the spare too. It waits for the garbage unless p is nil.
-func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare bool, p *patience, attempt func() error) error {
+// retryWithRoom deletes garbage until attempt succeeds, and with mayUseSpare the spare too. With mayWait, it waits once for the garbage.
+func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare, mayWait bool, attempt func() error) error {
 	hasAny := len(db.garbage) > 0 || db.hasNewGarbage || mayUseSpare && len(db.spares) > 0
 	if !hasAny || !mayRepeat(ctx, err) || !db.relist(ctx) { // only a Put that fails after a successful List tells of no outage
 		return err
 	}
-	isCured, hasStalled := false, false
-	err = attempt()
+	err = attempt() // the store may be unreliable rather than full
 	for limit := 64; mayRepeat(ctx, err); {
 		switch {
-		case db.freeRoom(ctx, limit, p.delay()), mayUseSpare && db.isIntact && db.deleteSpares(ctx, 0):
-			err, limit = attempt(), 2*limit
-			isCured = err == nil
-		case p != nil && !hasStalled && db.isIntact && len(db.garbage) > 0:
-			hasStalled = true
-			began := db.clock.Now().Mono
-			for n := 0; (n < stallAttempts || db.since(began) < p.duration()) && mayRepeat(ctx, err); n++ {
-				if !db.clock.Sleep(ctx, stallPoll) {
-					return err
-				}
-				err = attempt()
+		case db.freeRoom(ctx, limit), mayUseSpare && db.isIntact && db.deleteSpares(ctx, 0):
+			if err, limit = attempt(), 2*limit; err == nil {
+				db.wasFull, db.fullAt = true, db.clock.Now().Mono
 			}
+		case mayWait && db.isIntact && len(db.garbage) > 0:
+			mayWait, err = false, db.awaitGarbage(ctx, err, attempt)
 		default:
 			return err
 		}
 	}
-	if isCured {
-		db.wasFull, db.fullAt = true, db.clock.Now().Mono
-	}
-	switch {
-	case p == nil:
-	case !isCured: // the store is unreliable rather than full
-		p.stalls = 0
-	case hasStalled:
-		p.stalls++
+	return err
+}
+
+// awaitGarbage repeats attempt, which has failed with err, until it succeeds or all garbage is old enough.
+func (db *DB) awaitGarbage(ctx context.Context, err error, attempt func() error) error {
+	since := db.garbage[len(db.garbage)-1].replacedAt
+	for db.since(since) < earlyDelay && mayRepeat(ctx, err) && db.clock.Sleep(ctx, min(retryInterval, earlyDelay-db.since(since))) {
+		err = attempt()
 	}
 	return err
 }
 
-// freeRoom deletes up to limit replaced segments that have waited for delay, and reports whether it has deleted any.
-func (db *DB) freeRoom(ctx context.Context, limit int, delay time.Duration) bool {
+// freeRoom deletes up to limit replaced segments before they are due, and reports whether it has deleted any.
+func (db *DB) freeRoom(ctx context.Context, limit int) bool {
 	if isDone, _ := db.readBack(ctx, func() bool { return true }); !isDone || !db.relist(ctx) {
 		return false
+	}
+	delay := earlyDelay
+	if db.clock.IsManual() {
+		delay = 0
 	}
 	n := 0
 	for n < limit && db.mayDelete(delay) && db.deleteFirst(ctx) {
@@ -197,9 +161,9 @@ func (db *DB) reserve(ctx context.Context, size int) error {
 func (db *DB) keepSpare(ctx context.Context) { _ = db.storeSpare(ctx) } // Tidy tries again
 
 // restoreSpare follows a compaction that has used the spare, whose room may now be taken by the garbage.
-func (db *DB) restoreSpare(ctx context.Context, p *patience) {
+func (db *DB) restoreSpare(ctx context.Context) {
 	if err := db.storeSpare(ctx); err != nil {
-		_ = db.retryWithRoom(ctx, err, false, p, func() error { return db.storeSpare(ctx) }) // the next write tries again
+		_ = db.retryWithRoom(ctx, err, false, true, func() error { return db.storeSpare(ctx) }) // the next write tries again
 	}
 }
 

@@ -25,7 +25,7 @@ func TestShortRunsOnStoreFullOfGarbage(t *testing.T) {
 			n = s.start(t)
 			n.idle(t, runs)
 			last := note
-			last.IsFinal = true
+			last.IsFinal, last.MayWait = true, false
 			_, err := n.Refresh(t.Context(), owner.Cluster, true, true)
 			must(t, err)
 			err = n.Append(t.Context(), last, []*core.Record{n.change("last", strings.Repeat("v", 30_000))})
@@ -60,7 +60,7 @@ func TestNewGarbageDoesNotSeemOld(t *testing.T) {
 		return map[string]error{"Put": errInjected}[method]
 	}
 	last := note
-	last.IsFinal = true
+	last.IsFinal, last.MayWait = true, false
 	if err := n.Append(t.Context(), last, []*core.Record{n.change("last", "v")}); !errors.Is(err, errInjected) {
 		t.Fatalf("Append = %v, want %v", err, errInjected)
 	}

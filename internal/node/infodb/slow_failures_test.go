@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// flakyRewrite rewrites a store without any quota. A Put for which fails returns true times out after timeout. It returns the fewest entries
-// that a replica has at any Delete, if it has that Delete and no Put of the last ten seconds.
-func flakyRewrite(t *testing.T, entries, size int, timeout time.Duration, fails func() bool) (fewest int) {
+// timedRewrite rewrites a store without a quota. Each call takes latency, and Put fails after timeout while isDown, which depends only on the time.
+// It returns the fewest entries that a replica has at any Delete, if it has that Delete and no Put of the last ten seconds.
+func timedRewrite(t *testing.T, entries, size int, latency, timeout time.Duration, isDown func(time.Duration) bool) (fewest int) {
 	s := newStore()
 	n := s.start(t)
 	if size <= 100 {
@@ -18,16 +18,17 @@ func flakyRewrite(t *testing.T, entries, size int, timeout time.Duration, fails 
 	}
 	n.fill(t, entries, size)
 	n.idle(t, 10*time.Minute)
-	storedAt, fewest := map[string]time.Duration{}, entries
+	storedAt, fewest, began := map[string]time.Duration{}, entries, s.elapsed
 	s.before = func(method, key string) error {
-		if method == "Put" && fails() {
+		s.elapsed += latency
+		if method == "Put" && isDown(s.elapsed-began) {
 			s.elapsed += timeout
 			return errInjected
 		}
 		if method == "Put" {
 			storedAt[key] = s.elapsed
 		}
-		if method == "Delete" && strings.HasPrefix(key, "gossip.log.") {
+		if method == "Delete" && strings.HasPrefix(key, "gossip.log.") && fewest == entries {
 			replica := &store{rows: maps.Clone(s.rows)}
 			maps.DeleteFunc(replica.rows, func(k string, _ []byte) bool { return k == key || storedAt[k] > s.elapsed-10*time.Second })
 			fewest = min(fewest, len(replica.values(t)))
@@ -40,20 +41,39 @@ func flakyRewrite(t *testing.T, entries, size int, timeout time.Duration, fails 
 	return fewest
 }
 
-// In a pattern, x is a Put that fails, and a dot is one that succeeds.
-func TestSlowFailuresAreNoStalls(t *testing.T) {
-	calls, pattern := 0, "xxxx.."+"xxxxxx."+"xxxxx."+"xxxxx."+"xx."
-	got := flakyRewrite(t, 800, 10_000, 4*time.Second, func() bool { calls++; return calls <= len(pattern) && pattern[calls-1] == 'x' })
-	if got != 800 {
-		t.Errorf("the replica has %d entries, want 800", got)
+// The limits are the real ones. Each call takes a second, and Put works for one second in 38.
+func TestPeriodicOutageDeletesNothingEarly(t *testing.T) {
+	const period = 38 * time.Second
+	for phase := time.Duration(0); phase < period; phase += 6 * time.Second {
+		if got := timedRewrite(t, 800, 10_000, time.Second, 0, func(d time.Duration) bool { return (d+phase)%period >= time.Second }); got != 800 {
+			t.Fatalf("phase %v: the replica has %d entries, want 800", phase, got)
+		}
 	}
 }
 
-func TestRandomTimeoutsAreNoStalls(t *testing.T) {
+// Every 23rd Put succeeds, and the others fail after a second.
+func TestRareSuccessDeletesNothingEarly(t *testing.T) {
+	calls := 0
+	if got := timedRewrite(t, 1000, 10_000, 0, time.Second, func(time.Duration) bool { calls++; return calls%23 != 0 }); got != 1000 {
+		t.Errorf("the replica has %d entries, want 1000", got)
+	}
+}
+
+func TestRandomOutagesDeleteNothingEarly(t *testing.T) {
 	var seeds []uint64
-	for _, seed := range []uint64{177, 548} { // with these, three short series of failures end after a deletion
+	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		if flakyRewrite(t, 60, 100, 4*time.Second, func() bool { return r.Float64() < 0.75 }) != 60 {
+		down, until := false, time.Duration(0)
+		if timedRewrite(t, 60, 100, time.Second, 0, func(d time.Duration) bool {
+			for d >= until {
+				if down = !down; down {
+					until += 30*time.Second + time.Duration(r.Int64N(int64(20*time.Second)))
+				} else {
+					until += 2*time.Second + time.Duration(r.Int64N(int64(6*time.Second)))
+				}
+			}
+			return down
+		}) != 60 {
 			seeds = append(seeds, seed)
 		}
 	}

@@ -16,6 +16,8 @@ type dbClock struct {
 
 var _ infodb.Clock = dbClock{}
 
+func (c dbClock) IsManual() bool { return c.isManual }
+
 func (c dbClock) Sleep(ctx context.Context, d time.Duration) bool {
 	if c.isManual {
 		return false

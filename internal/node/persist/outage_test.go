@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -89,6 +90,52 @@ func TestStartAfterFailedStop(t *testing.T) {
 		defer stop()
 		if _, err := g.GetInfo("k0"); err != nil {
 			t.Errorf("Start has returned after %v, and GetInfo = %v", time.Since(began), err)
+		}
+	})
+}
+
+// A quotaStore holds at most 200 KB.
+type quotaStore struct {
+	storage.Memory
+	mu   sync.Mutex
+	keys sync.Map
+}
+
+func (s *quotaStore) Put(ctx context.Context, key string, value []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	size := len(value)
+	s.keys.Store(key, true)
+	for k := range s.keys.Range {
+		if v, _ := s.Get(ctx, k.(string)); k != key {
+			size += len(v)
+		}
+	}
+	if size > 200_000 {
+		return errors.New("full")
+	}
+	return s.Memory.Put(ctx, key, value)
+}
+
+// The only entry takes 2.5% of the quota.
+func TestManualClockWithQuota(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := gossiptest.NewNode(t, &gossiptest.NodeOptions{
+			Network:   gossiptest.NewNetwork(gossiptest.NewClock(time.Time{}), nil),
+			Configure: func(c *gossip.Config) { c.Store, c.KeepInfos = new(quotaStore), []string{"k"} },
+		})
+		for i := range 100 {
+			var err error
+			for range 2 { // one failure says nothing about the room, and no timer repeats the write
+				ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+				err = n.Gossip.Put(ctx, "k", fmt.Append(nil, i, strings.Repeat("v", 5000)), &gossip.WriteOptions{Stored: true})
+				if cancel(); err == nil {
+					break
+				}
+			}
+			if err != nil {
+				t.Fatalf("write %d: %v", i, err)
+			}
 		}
 	})
 }

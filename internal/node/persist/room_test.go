@@ -13,6 +13,10 @@ import (
 
 // In these tests, a store is 90% full, and its entries keep changing. Whatever else happens, it must keep the room for a compaction.
 
+// rewriteLimit is the time in which such a store must take all of its entries again. They pass through a tenth of their size or less, which
+// is free again only after twelve seconds.
+const rewriteLimit = 6 * time.Minute
+
 // A faultyDisk is 90% full, and fails a call if isFailing returns true.
 type faultyDisk struct {
 	limitedDisk
@@ -66,7 +70,7 @@ func wantBurstStored(t *testing.T, values map[string][]byte, quota, count int) {
 		h.start()
 		defer h.stop()
 		h.burst(count, "x")
-		h.confirm(t, "knew=1", 2*time.Minute)
+		h.confirm(t, "knew=1", max(2*time.Minute, rewriteLimit*time.Duration(count)/2000))
 	})
 }
 
@@ -83,7 +87,7 @@ func TestBurstRightAfterUpgrade(t *testing.T) {
 					h.pass(0)
 				}
 				h.burst(2000, "w")
-				h.confirm(t, "knew=1", 2*time.Minute)
+				h.confirm(t, "knew=1", rewriteLimit)
 			})
 		})
 	}
@@ -212,12 +216,12 @@ func TestFailuresLeaveRoom(t *testing.T) {
 		h.burst(1400, "w")
 		h.pass(30 * time.Second)
 		isFailing = failing(0, "", "")
-		h.confirm(t, "knew=1", 2*time.Minute)
+		h.confirm(t, "knew=1", rewriteLimit)
 
 		isFailing = failing(1, "Put", "gossip.spare.")
 		for _, letter := range []string{"x", "y"} {
 			h.burst(1400, letter)
-			h.confirm(t, "k0="+letter, 2*time.Minute)
+			h.confirm(t, "k0="+letter, rewriteLimit)
 		}
 	})
 }
@@ -231,32 +235,7 @@ func TestPatchLeavesRoom(t *testing.T) {
 		h.pass(3 * time.Minute)
 		h.setClock(5 * time.Second)
 		h.pass(time.Minute)
-		h.confirm(t, "knew=1", 2*time.Minute)
-	})
-}
-
-// Put fails for one second, late in the compaction of a store that is 90% full.
-func TestFailureAfterStalls(t *testing.T) {
-	withHost(t, func(h *host) {
-		var began, faultAt time.Time
-		h.fillNearly(20, func(method, key string) bool {
-			if began.IsZero() || method != "Put" {
-				return false
-			}
-			if faultAt.IsZero() && time.Since(began) > 36*time.Second && strings.HasPrefix(key, "gossip.log.") {
-				faultAt = time.Now()
-			}
-			return !faultAt.IsZero() && time.Since(faultAt) < time.Second
-		})
-		h.start()
-		defer h.stop()
-		h.pass(3 * time.Minute)
-		began = time.Now()
-		h.burst(2000, "w")
-		h.confirm(t, "knew=1", 20*time.Minute)
-		if took := time.Since(faultAt) - time.Second; faultAt.IsZero() || took > 2*time.Minute {
-			t.Errorf("the fault began after %v, and the node stored again %v after its end", faultAt.Sub(began), took)
-		}
+		h.confirm(t, "knew=1", rewriteLimit)
 	})
 }
 
@@ -289,4 +268,33 @@ func TestLoadDoesNotWaitForRoom(t *testing.T) {
 	if loads == 0 {
 		t.Error("none of 5 starts has loaded the store within ten seconds")
 	}
+}
+
+// Put fails for fifteen seconds during the compaction of a store that is 90% full.
+func TestFailureDuringWaitForRoom(t *testing.T) {
+	withHost(t, func(h *host) {
+		var began, faultAt, resumedAt time.Time
+		h.fillNearly(20, func(method, key string) bool {
+			if began.IsZero() || method != "Put" {
+				return false
+			}
+			if faultAt.IsZero() && time.Since(began) > 36*time.Second && strings.HasPrefix(key, "gossip.log.") {
+				faultAt = time.Now()
+			}
+			isDown := !faultAt.IsZero() && time.Since(faultAt) < 15*time.Second
+			if !isDown && !faultAt.IsZero() && resumedAt.IsZero() {
+				resumedAt = time.Now()
+			}
+			return isDown
+		})
+		h.start()
+		defer h.stop()
+		h.pass(3 * time.Minute)
+		began = time.Now()
+		h.burst(2000, "w")
+		h.confirm(t, "knew=1", rewriteLimit+time.Minute)
+		if faultAt.IsZero() || resumedAt.Sub(faultAt) > time.Minute {
+			t.Errorf("the fault began after %v, and the node went on %v later", faultAt.Sub(began), resumedAt.Sub(faultAt))
+		}
+	})
 }
