@@ -15,97 +15,128 @@ const compactTime = 2 * earlyDelay
 // is as for Rewrite.
 //
 // In a full store, each few steps must wait for their garbage, so a whole rewrite could take hours. Compact begins with the segments
-// that free the most room instead, and leaves the others as they are.
+// that free the most room instead, and leaves the others as they are. It can drop no key that way. If it fails, and the keys that the node
+// no longer has take much room, it performs a Rewrite after all.
 func (db *DB) Compact(ctx context.Context, note Note, all map[string]*core.Record, recs []*core.Record) error {
 	if db.unrepaired != nil {
 		return db.unrepaired
 	}
 	began := db.clock.Now().Mono
-	c, err := db.beginCompaction(ctx, note, all)
+	c, err := db.beginCompaction(ctx, note, all, false)
 	if err != nil {
 		return err
 	}
-	pending := make(map[string]*core.Record, len(recs))
+	pc := &partialCompaction{compaction: c, pending: make(map[string]*core.Record, len(recs)), isStored: make(map[*core.Record]bool)}
 	for _, rec := range recs {
-		pending[rec.Key()] = rec
+		pc.pending[rec.Key()] = rec
 	}
-
-	needed, left := sizeOf(recs), sizeOf(recs)
-	for candidates := db.byGain(c.parts, pending); ; {
-		for len(candidates) > 0 && !c.isStepFull(candidates[0].part) {
-			p := candidates[0]
-			c.include(p.part)
-			candidates, needed = candidates[1:], needed-p.gain
-			for _, rec := range p.recs {
-				if old := pending[rec.Key()]; old != nil {
-					left -= old.Size()
-					delete(pending, rec.Key())
-				}
-			}
-		}
-		if len(c.step.replaces)+len(c.step.recs) > 0 {
-			if err := c.flush(ctx); err != nil {
-				c.end(ctx, err)
-				return err
-			}
+	pc.needed, pc.left = sizeOf(recs), sizeOf(recs)
+	pc.chooseParts()
+	for {
+		if err := pc.storeStep(ctx); err != nil {
+			c.end(ctx, err)
+			return err
 		}
 		// Only an attempt shows how much room the store had before. One of several segments would leave those that have fitted.
-		isSmall := left <= db.chunkSize/2
-		isWorthMore := len(candidates) > 0 && candidates[0].isWorthwhile && !note.IsFinal && db.since(began) < compactTime
-		if len(candidates) > 0 && (isWorthMore || needed > 0 && !isSmall) {
+		isSmall, isDone := pc.left <= db.chunkSize/2, len(pc.candidates) == 0
+		if !isDone && (pc.needed > 0 && !isSmall || !note.IsFinal && db.since(began) < compactTime) {
 			continue
 		}
 		c.end(ctx, nil)
-		if err := db.Append(ctx, note, sortedByKey(pending)); len(candidates) == 0 || !isSmall || !mayRepeat(ctx, err) {
+		err := db.Append(ctx, note, sortedByKey(pc.pending))
+		switch {
+		case !mayRepeat(ctx, err), !isDone && !isSmall:
+			return err
+		case isDone && minGainShare*c.carried > db.Size():
+			return db.Rewrite(ctx, note, all)
+		case isDone:
 			return err
 		}
 	}
 }
 
-// A candidate is a part that Compact may store. Its sizes are in bytes.
+// minGainShare is the inverse of the share of its size that a compaction of a segment must free.
+const minGainShare = 256
+
+// A partialCompaction is the state of a call of Compact. Its sizes are in bytes.
+type partialCompaction struct {
+	*compaction
+	candidates []candidate // the parts that it has yet to store, the best first
+	isStored   map[*core.Record]bool
+
+	pending map[string]*core.Record // the changes that no step has stored
+	left    int                     // their size
+	needed  int                     // the size of all changes, less the gain of the steps
+}
+
+// A candidate is a part that frees room.
 type candidate struct {
 	part
-	stored       int  // the size of its segments
-	kept         int  // the size of the segment that replaces them
-	gain         int  // the room that it frees, plus what its pending records would take in any case
-	isWorthwhile bool // whether it is independent, and small or partly obsolete
+	share float64 // the ratio of the bytes that it stores to those that it replaces
+	gain  int     // the bytes that it frees, plus those that its pending records would need in any case
 }
 
-// byGain returns the worthwhile parts, the best first. The others follow in their own order, up to the last one that frees any room.
-func (db *DB) byGain(parts []part, pending map[string]*core.Record) []candidate {
-	var best, others []candidate
-	useful := 0
-	for _, p := range parts {
-		c := db.rate(p, pending)
-		if c.isWorthwhile {
-			best = append(best, c)
-		} else if others = append(others, c); 256*c.gain > c.stored {
-			useful = len(others)
+// chooseParts sets pc.candidates.
+func (pc *partialCompaction) chooseParts() {
+	first := 0 // the parts before this one go first, in their own order
+	for i, p := range pc.parts {
+		if p.isOrdered {
+			first = i
 		}
 	}
-	slices.SortStableFunc(best, func(a, b candidate) int { return cmp.Compare(a.share(), b.share()) })
-	return append(best, others[:useful]...)
+	for i, p := range pc.parts {
+		c, stored := pc.rate(p)
+		switch {
+		case i < first:
+			c.share = -1
+		case minGainShare*c.gain < stored && stored >= pc.db.tailSize/4: // small segments are worth merging in any case
+			continue
+		}
+		pc.candidates = append(pc.candidates, c)
+	}
+	slices.SortStableFunc(pc.candidates, func(a, b candidate) int { return cmp.Compare(a.share, b.share) })
 }
 
-func (db *DB) rate(p part, pending map[string]*core.Record) candidate {
-	c := candidate{part: p}
+// rate also returns the size of the segments of p.
+func (pc *partialCompaction) rate(p part) (_ candidate, stored int) {
 	for x := range p.segments.all() {
-		c.stored += db.live[x].size
+		stored += pc.db.live[x].size
 	}
-	scale, kept, unchanged := 1.0, 0, 0
-	if p.weight > 0 {
-		scale = float64(c.stored) / float64(p.weight)
-	}
+	kept, unchanged := 0, 0
 	for _, rec := range p.recs {
 		w := weight(rec.Key(), rec.Value())
-		if kept += w; pending[rec.Key()] == nil {
+		if kept += w; pc.pending[rec.Key()] == nil {
 			unchanged += w
 		}
 	}
-	c.kept, c.gain = int(scale*float64(kept)), c.stored-int(scale*float64(unchanged))
-	c.isWorthwhile = !p.isDependent && (32*c.gain >= c.stored || c.stored < db.tailSize/4)
-	return c
+	total := float64(max(p.weight, 1))
+	return candidate{p, float64(kept) / total, stored - int(float64(stored)*float64(unchanged)/total)}, stored
 }
 
-// share returns the ratio of the bytes that c stores to those that it replaces.
-func (c candidate) share() float64 { return float64(c.kept) / float64(max(c.stored, 1)) }
+// storeStep stores the best candidates that fit into one step, if any are left.
+func (pc *partialCompaction) storeStep(ctx context.Context) error {
+	for len(pc.candidates) > 0 {
+		c := pc.candidates[0]
+		c.recs = slices.DeleteFunc(slices.Concat(c.recs, c.shared), func(rec *core.Record) bool { return pc.isStored[rec] })
+		if c.size = sizeOf(c.recs); pc.isStepFull(c.part) {
+			break
+		}
+		c.recs = slices.DeleteFunc(c.recs, func(rec *core.Record) bool { return !pc.noteStored(rec) })
+		pc.include(c.part)
+		pc.candidates, pc.needed = pc.candidates[1:], pc.needed-c.gain
+	}
+	if len(pc.step.replaces) == 0 {
+		return nil
+	}
+	return pc.flush(ctx)
+}
+
+// noteStored records that the current step has rec, and reports whether no step had it before.
+func (pc *partialCompaction) noteStored(rec *core.Record) (isNew bool) {
+	isNew, pc.isStored[rec] = !pc.isStored[rec], true
+	if change := pc.pending[rec.Key()]; change != nil {
+		pc.left -= change.Size()
+		delete(pc.pending, rec.Key())
+	}
+	return isNew
+}

@@ -2,8 +2,6 @@ package infodb
 
 import (
 	"context"
-	"slices"
-	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 )
@@ -13,7 +11,7 @@ import (
 // It replaces the segments in steps, oldest first. Each step is complete in itself, and stores about as much as it replaces. So an
 // interrupted rewrite leaves nothing to clean up, and a full store needs room for only one step.
 func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Record) (err error) {
-	c, err := db.beginCompaction(ctx, note, all)
+	c, err := db.beginCompaction(ctx, note, all, true)
 	if err != nil {
 		return err
 	}
@@ -59,14 +57,14 @@ type compaction struct {
 	hadSpare  bool
 	limit     int // of the size of a step in bytes, unless it has a single part
 
-	parts []part         // the results of plan
-	rest  []*core.Record // likewise
+	plan
 
 	step *write // the parts that have yet to be stored
 	size int    // of their records
 }
 
-func (db *DB) beginCompaction(ctx context.Context, note Note, all map[string]*core.Record) (c *compaction, err error) {
+// beginCompaction reads the store. See DB.plan for mayDrop.
+func (db *DB) beginCompaction(ctx context.Context, note Note, all map[string]*core.Record, mayDrop bool) (c *compaction, err error) {
 	if db.problem != nil {
 		return nil, db.problem
 	}
@@ -78,7 +76,7 @@ func (db *DB) beginCompaction(ctx context.Context, note Note, all map[string]*co
 		c.limit = min(c.limit, db.Size()/(2*spareShare))
 	}
 	c.beginStep()
-	c.parts, c.rest, err = db.plan(ctx, all, c.limit)
+	c.plan, err = db.plan(ctx, all, c.limit, mayDrop)
 	return c, err
 }
 
@@ -108,126 +106,4 @@ func (c *compaction) end(ctx context.Context, err error) {
 	if db := c.db; (c.hadSpare || db.isFull()) && len(db.spares) == 0 && !c.note.IsFinal && (err == nil || mayRepeat(ctx, err)) {
 		db.restoreSpare(ctx)
 	}
-}
-
-// A part is the smallest unit of a rewrite: some segments, and the records that must be stored in order to replace them.
-type part struct {
-	segments set
-	recs     []*core.Record
-	size     int // of recs, in bytes
-	weight   int // of the records in the segments, or 0 if unknown
-
-	// isDependent is false if the part may also be stored before the earlier ones. No earlier segment then holds one of its
-	// keys, or has a value that its garbage-collected tombstone hides.
-	isDependent bool
-}
-
-// plan divides a rewrite into parts, which must be stored in order. It also returns the records of all that are in no part, because the
-// store does not have their keys. If all records fit into limit bytes, they form one part.
-//
-// A key goes with the last segment that has it, provided that each of its segments has seen the one before. Otherwise the record that
-// wins may be in an earlier segment, so the key goes with that one. If the node no longer has the key, such concurrent segments form
-// one part, because the first may hold the garbage-collected tombstone of a value in the second.
-//
-// No key goes with a later old chunk. That may be a failed write, which a late call of its writer can still delete or overwrite.
-//
-// The segments whose keys have all gone with later ones form the first part, which frees room without needing any. So do the
-// superseded chunks, which would count again if they outlived the chunks before them.
-func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int) (parts []part, rest []*core.Record, _ error) {
-	size := 0
-	for _, rec := range all {
-		if size += rec.Size(); size > limit {
-			break
-		}
-	}
-	if size <= limit {
-		return []part{{segments: union(db.seen), recs: sortedByKey(all), size: size}}, nil, nil
-	}
-
-	type holder struct {
-		index        int32 // of the segment that the key goes with
-		isConcurrent bool
-	}
-	var (
-		reader   = newKeyReader()
-		segments []*segment
-		kept     = make(map[*core.Record]holder, len(all))
-		dropped  = make(map[string]holder)
-		recs     = make([][]*core.Record, len(db.live)) // the records that have gone with each segment at some point
-		counts   = make([]int, len(db.live))            // the number of records in each segment
-		weights  = make([]int, len(db.live))            // of those records
-		depends  = make([]bool, len(db.live))           // see part.isDependent
-		joins    = make([]int, len(db.live))            // the last segment that must be in the same part as each
-	)
-	for i, live := range oldestFirst(db.live) {
-		s, err := db.readSegment(ctx, live.at.id)
-		segments = append(segments, s)
-		move := func(h holder, isKnown bool) holder {
-			if !isKnown || !h.isConcurrent && (int(h.index) == i || s.saw(segments[h.index])) {
-				return holder{index: int32(i)}
-			}
-			return holder{h.index, true}
-		}
-		if err == nil {
-			err = reader.eachKey(s, func(key string, weight int) {
-				counts[i]++
-				weights[i] += weight
-				if rec := all[key]; rec != nil {
-					h, isKnown := kept[rec]
-					moved := move(h, isKnown)
-					if isKnown && s.run == oldRun && int(h.index) != i {
-						moved = holder{h.index, true}
-					}
-					if kept[rec] = moved; !isKnown || moved.index != h.index {
-						recs[i] = append(recs[i], rec)
-					}
-					depends[i] = depends[i] || int(moved.index) != i
-					return
-				}
-				h, isKnown := dropped[key]
-				h, depends[i] = move(h, isKnown), depends[i] || isKnown
-				dropped[strings.Clone(key)], joins[h.index] = h, i
-			})
-			s.chunk = nil
-		}
-		if db.noteRead(live.at.id, err); err != nil {
-			return nil, nil, err
-		}
-	}
-
-	parts = []part{{segments: make(set)}}
-	var obsolete []int
-	end := -1 // the last segment of the current part
-	for i, s := range segments {
-		held := slices.DeleteFunc(recs[i], func(rec *core.Record) bool { return int(kept[rec].index) != i })
-		hidesChunks := i > 0 && s.id == id{oldRun, db.index.First} // the chunks before it would count again if they outlived it
-		if isObsolete := len(recs[i])-len(held) == counts[i]; isObsolete && !hidesChunks {
-			parts[0].segments.add(s.id)
-			obsolete = append(obsolete, i)
-			continue
-		}
-		if i > end {
-			parts = append(parts, part{segments: make(set)})
-		}
-		end = max(end, i, joins[i])
-		p := &parts[len(parts)-1]
-		p.segments.add(s.id)
-		p.recs, p.size = append(p.recs, held...), p.size+sizeOf(held)
-		p.weight += weights[i]
-		p.isDependent = p.isDependent || depends[i] || s.isOld()
-	}
-	// A step that replaces one empty segment with another frees nothing, and each failed rewrite would lengthen the headers.
-	if len(obsolete) == 1 && counts[obsolete[0]] == 0 && !segments[obsolete[0]].isOld() && len(parts) > 1 {
-		parts[1].segments.addAll(parts[0].segments)
-		parts = parts[1:]
-	}
-	if len(kept) < len(all) {
-		for _, rec := range all {
-			if _, ok := kept[rec]; !ok {
-				rest = append(rest, rec)
-			}
-		}
-		slices.SortFunc(rest, compareKeys)
-	}
-	return parts, rest, nil
 }

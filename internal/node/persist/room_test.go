@@ -298,3 +298,20 @@ func TestFailureDuringWaitForRoom(t *testing.T) {
 		}
 	})
 }
+
+// An upgraded store of 30 MB is 90% full, and the entries of its last five chunks change.
+func TestSmallWritesToFullUpgradedStore(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.fillNearly(30, failing(0, "", ""))
+		h.start()
+		defer h.stop()
+		h.pass(3 * time.Minute)
+		for i := range 80 {
+			for c := 25; c < 30; c++ {
+				h.change(fmt.Sprint("k", 30*i+c, "=", strings.Repeat("w", 10_300)))
+			}
+			h.confirm(t, fmt.Sprint("knew=", i), 2*time.Minute)
+			h.pass(2 * time.Second)
+		}
+	})
+}

@@ -1,0 +1,215 @@
+package infodb
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// A plan divides a compaction into parts.
+type plan struct {
+	parts   []part
+	rest    []*core.Record // the records that are in no part, because the store does not have their keys
+	carried int            // the size in bytes of the records that the parts keep although the node no longer has their keys
+}
+
+// A part is the smallest unit of a compaction: some segments, and the records that must be stored in order to replace them.
+type part struct {
+	segments set
+	recs     []*core.Record
+	size     int // of recs, in bytes
+	weight   int // of the records in the segments, or 0 if unknown
+
+	// shared has the records of earlier parts that this one needs too, because the stored record that wins may be in its segments.
+	shared []*core.Record
+
+	// isOrdered says that all earlier parts must precede it. The chunks before the first one of the old range would count again if they
+	// outlived it, and an aged tombstone in a legacy chunk cannot be stored again.
+	isOrdered bool
+}
+
+// A holder is the segment that a key goes with.
+type holder struct {
+	index        int32
+	isConcurrent bool // whether a later segment has the key too
+}
+
+// A survey says which keys the live segments have. Its slices are in the order of oldestFirst.
+type survey struct {
+	segments []surveyed
+	kept     map[*core.Record]holder // the keys that the node has
+	dropped  map[string]holder       // the others
+}
+
+type surveyed struct {
+	*segment
+	count, weight int            // of its records
+	recs          []*core.Record // those that have gone with it at some point
+	shared        []*core.Record // see part.shared
+	sharedKeys    []string       // likewise, for the dropped keys
+}
+
+// plan divides a compaction that stores the records of all. If they fit into limit bytes, and mayDrop is set, they form one part.
+//
+// A key goes with the last segment that has it, provided that each of its segments has seen the one before. Otherwise the record that
+// wins may be in an earlier segment, so the key goes with that one. No key goes with a later old chunk. That may be a failed write, which a
+// late call of its writer can still delete or overwrite.
+//
+// With mayDrop, the parts must be stored in order, and omit the keys that the node no longer has. The tombstone of such a key is then the
+// last of its records to go. That is not certain for concurrent segments, so their winning record is stored once more. Without mayDrop, that
+// holds for every such key, and the parts may be stored in any order, except as their fields say.
+//
+// The segments whose keys have all gone with later ones form the first part, which frees room without needing any, and always comes
+// first. So do the superseded chunks, which would count again if they outlived the chunks before them.
+func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int, mayDrop bool) (pl plan, _ error) {
+	if size, fits := sizeWithin(all, limit); fits && mayDrop {
+		return plan{parts: []part{{segments: union(db.seen), recs: sortedByKey(all), size: size}}}, nil
+	}
+	sv, err := db.survey(ctx, all)
+	if err != nil {
+		return plan{}, err
+	}
+	if len(sv.kept) < len(all) {
+		for _, rec := range all {
+			if _, ok := sv.kept[rec]; !ok {
+				pl.rest = append(pl.rest, rec)
+			}
+		}
+		slices.SortFunc(pl.rest, compareKeys)
+	}
+	carried, err := db.carry(ctx, sv, mayDrop)
+	if err != nil {
+		return plan{}, err
+	}
+	pl.parts, pl.carried = db.divide(sv, carried), sizeOf(carried)
+	return pl, nil
+}
+
+func sizeWithin(all map[string]*core.Record, limit int) (size int, fits bool) {
+	for _, rec := range all {
+		if size += rec.Size(); size > limit {
+			return 0, false
+		}
+	}
+	return size, true
+}
+
+// survey reads all live segments.
+func (db *DB) survey(ctx context.Context, all map[string]*core.Record) (*survey, error) {
+	sv := &survey{segments: make([]surveyed, len(db.live)), kept: make(map[*core.Record]holder, len(all)), dropped: make(map[string]holder)}
+	reader := newKeyReader()
+	for i, live := range oldestFirst(db.live) {
+		s, err := db.readSegment(ctx, live.at.id)
+		if err == nil {
+			sv.segments[i].segment = s
+			err = reader.eachKey(s, func(key string, weight int) { sv.note(int32(i), key, weight, all[key]) })
+			s.chunk = nil
+		}
+		if db.noteRead(live.at.id, err); err != nil {
+			return nil, err
+		}
+	}
+	return sv, nil
+}
+
+// note records that segment i has key. rec is the node's record of that key, or nil.
+func (sv *survey) note(i int32, key string, weight int, rec *core.Record) {
+	s := &sv.segments[i]
+	s.count, s.weight = s.count+1, s.weight+weight
+	h, isKnown := sv.kept[rec]
+	if rec == nil {
+		h, isKnown = sv.dropped[key]
+	}
+	if isKnown && h.index == i { // an old chunk can have a key twice
+		return
+	}
+	moved := holder{index: i}
+	if isKnown && (h.isConcurrent || !s.saw(sv.segments[h.index].segment) || s.isOld() && rec != nil) {
+		moved = holder{h.index, true}
+	}
+	switch {
+	case rec == nil:
+		key = strings.Clone(key)
+		if sv.dropped[key] = moved; moved.isConcurrent {
+			s.sharedKeys = append(s.sharedKeys, key)
+		}
+	case moved.isConcurrent:
+		sv.kept[rec], s.shared = moved, append(s.shared, rec)
+	default:
+		sv.kept[rec], s.recs = moved, append(s.recs, rec)
+	}
+}
+
+// carry returns the stored records of the dropped keys that must stay. See plan for mayDrop.
+func (db *DB) carry(ctx context.Context, sv *survey, mayDrop bool) ([]*core.Record, error) {
+	isCarried := func(key string) bool {
+		h, ok := sv.dropped[key]
+		return ok && (h.isConcurrent || !mayDrop)
+	}
+	for key := range sv.dropped {
+		if isCarried(key) {
+			return db.readLive(ctx, isCarried)
+		}
+	}
+	return nil, nil
+}
+
+// readLive returns the winning record of each key in the live segments for which isWanted, which may be nil, returns true.
+func (db *DB) readLive(ctx context.Context, isWanted func(key string) bool) ([]*core.Record, error) {
+	now, merger := db.clock.Now(), newChunkMerger(db.timers.TombstoneTTL, db.timers.Ping)
+	merger.isWanted = isWanted
+	for _, live := range oldestFirst(db.live) {
+		s, err := db.readSegment(ctx, live.at.id)
+		if err == nil {
+			err = merger.decode(s, now)
+			s.chunk = nil
+		}
+		if db.noteRead(live.at.id, err); err != nil {
+			return nil, err
+		}
+	}
+	db.advance(now, chunkMeta{})
+	return merger.records(now, db.meta.runTime), nil
+}
+
+// divide returns one part for each segment of sv that is not obsolete, after the part of those that are.
+func (db *DB) divide(sv *survey, carried []*core.Record) []part {
+	parts := make([]part, len(sv.segments))
+	byKey := make(map[string]*core.Record, len(carried))
+	for _, rec := range carried {
+		p := &parts[sv.dropped[rec.Key()].index]
+		p.recs, byKey[rec.Key()] = append(p.recs, rec), rec
+	}
+	obsolete := part{segments: make(set)}
+	var others []part
+	var lastObsolete *surveyed
+	count := 0
+	for i := range sv.segments {
+		s, p := &sv.segments[i], parts[i]
+		held := slices.DeleteFunc(s.recs, func(rec *core.Record) bool { return int(sv.kept[rec].index) != i })
+		hidesChunks := i > 0 && s.id == id{oldRun, db.index.First}
+		p.isOrdered = hidesChunks || s.isOld() && s.Seq == 0
+		if len(s.recs)-len(held) == s.count && !hidesChunks {
+			obsolete.segments.add(s.id)
+			lastObsolete, count = s, count+1
+			continue
+		}
+		p.segments, p.recs, p.weight, p.shared = make(set), append(held, p.recs...), s.weight, s.shared
+		p.segments.add(s.id)
+		p.size = sizeOf(p.recs)
+		for _, key := range s.sharedKeys {
+			if rec := byKey[key]; rec != nil {
+				p.shared = append(p.shared, rec)
+			}
+		}
+		others = append(others, p)
+	}
+	// A step that replaces one empty segment with another frees nothing, and each failed rewrite would lengthen the headers.
+	if count == 1 && lastObsolete.count == 0 && !lastObsolete.isOld() && len(others) > 0 {
+		others[0].segments.addAll(obsolete.segments)
+		return others
+	}
+	return append([]part{obsolete}, others...)
+}
