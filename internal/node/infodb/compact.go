@@ -3,6 +3,7 @@ package infodb
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -22,6 +23,7 @@ func (db *DB) Compact(ctx context.Context, note Note, all map[string]*core.Recor
 		return db.unrepaired
 	}
 	began := db.clock.Now().Mono
+	all = including(all, recs)
 	c, err := db.beginCompaction(ctx, note, all, false)
 	if err != nil {
 		return err
@@ -55,6 +57,20 @@ func (db *DB) Compact(ctx context.Context, note Note, all map[string]*core.Recor
 	}
 }
 
+// including returns all, with those of recs whose keys it lacks. The node may have dropped a tombstone that it has yet to store.
+func including(all map[string]*core.Record, recs []*core.Record) map[string]*core.Record {
+	isCopy := false
+	for _, rec := range recs {
+		if all[rec.Key()] == nil {
+			if !isCopy {
+				all, isCopy = maps.Collect(maps.All(all)), true
+			}
+			all[rec.Key()] = rec
+		}
+	}
+	return all
+}
+
 // minGainShare is the inverse of the share of its size that a compaction of a segment must free.
 const minGainShare = 256
 
@@ -72,6 +88,7 @@ type partialCompaction struct {
 // A candidate is a part that frees room.
 type candidate struct {
 	part
+	index int     // in the plan
 	share float64 // the ratio of the bytes that it stores to those that it replaces
 	gain  int     // the bytes that it frees, plus those that its pending records would need in any case
 }
@@ -84,46 +101,67 @@ func (pc *partialCompaction) chooseParts() {
 			first = i
 		}
 	}
+	pc.candidates = nil
 	for i, p := range pc.parts {
-		c, stored := pc.rate(p)
-		switch {
-		case i < first:
-			c.share = -1
-		case minGainShare*c.gain < stored && stored >= pc.db.tailSize/4: // small segments are worth merging in any case
+		if p.segments == nil { // it has been stored
 			continue
 		}
-		pc.candidates = append(pc.candidates, c)
+		c, isUseful := pc.rate(p)
+		if c.index = i; i < first {
+			c.share, isUseful = -1, true
+		}
+		if isUseful {
+			pc.candidates = append(pc.candidates, c)
+		}
 	}
 	slices.SortStableFunc(pc.candidates, func(a, b candidate) int { return cmp.Compare(a.share, b.share) })
 }
 
-// rate also returns the size of the segments of p.
-func (pc *partialCompaction) rate(p part) (_ candidate, stored int) {
+// rate also reports whether p fits into the room of the spare, and either frees room or is small enough to be worth merging.
+func (pc *partialCompaction) rate(p part) (_ candidate, isUseful bool) {
+	stored := 0
 	for x := range p.segments.all() {
-		stored += pc.db.live[x].size
-	}
-	kept, unchanged := 0, 0
-	for _, rec := range p.recs {
-		w := weight(rec.Key(), rec.Value())
-		if kept += w; pc.pending[rec.Key()] == nil {
-			unchanged += w
+		if s := pc.db.live[x]; s != nil {
+			stored += s.size
 		}
 	}
+	weigh := func(recs []*core.Record) (all, unchanged int) {
+		for _, rec := range recs {
+			if w := weight(rec.Key(), rec.Value()); !pc.isStored[rec] {
+				if all += w; pc.pending[rec.Key()] == nil {
+					unchanged += w
+				}
+			}
+		}
+		return all, unchanged
+	}
+	own, ownUnchanged := weigh(p.recs)
+	shared, sharedUnchanged := weigh(p.shared) // storing one of these makes it obsolete in another part too
 	total := float64(max(p.weight, 1))
-	return candidate{p, float64(kept) / total, stored - int(float64(stored)*float64(unchanged)/total)}, stored
+	c := candidate{part: p, share: float64(own+shared/2) / total}
+	c.gain = stored - int(float64(stored)*float64(ownUnchanged+sharedUnchanged/2)/total)
+	fits := own+shared <= max(p.weight, pc.db.chunkSize)+pc.db.chunkSize/128
+	return c, fits && (minGainShare*c.gain >= stored || stored < pc.db.tailSize/4)
 }
 
 // storeStep stores the best candidates that fit into one step, if any are left.
 func (pc *partialCompaction) storeStep(ctx context.Context) error {
+	hasShared := false
 	for len(pc.candidates) > 0 {
 		c := pc.candidates[0]
 		c.recs = slices.DeleteFunc(slices.Concat(c.recs, c.shared), func(rec *core.Record) bool { return pc.isStored[rec] })
 		if c.size = sizeOf(c.recs); pc.isStepFull(c.part) {
 			break
 		}
-		c.recs = slices.DeleteFunc(c.recs, func(rec *core.Record) bool { return !pc.noteStored(rec) })
+		hasShared = hasShared || len(c.shared) > 0 && c.size > 0
+		for _, rec := range c.recs {
+			pc.noteStored(rec)
+		}
 		pc.include(c.part)
-		pc.candidates, pc.needed = pc.candidates[1:], pc.needed-c.gain
+		pc.candidates, pc.needed, pc.parts[c.index].segments = pc.candidates[1:], pc.needed-c.gain, nil
+	}
+	if hasShared {
+		pc.chooseParts()
 	}
 	if len(pc.step.replaces) == 0 {
 		return nil
@@ -131,12 +169,11 @@ func (pc *partialCompaction) storeStep(ctx context.Context) error {
 	return pc.flush(ctx)
 }
 
-// noteStored records that the current step has rec, and reports whether no step had it before.
-func (pc *partialCompaction) noteStored(rec *core.Record) (isNew bool) {
-	isNew, pc.isStored[rec] = !pc.isStored[rec], true
+// noteStored records that the current step has rec.
+func (pc *partialCompaction) noteStored(rec *core.Record) {
+	pc.isStored[rec] = true
 	if change := pc.pending[rec.Key()]; change != nil {
 		pc.left -= change.Size()
 		delete(pc.pending, rec.Key())
 	}
-	return isNew
 }

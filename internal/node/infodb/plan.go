@@ -32,29 +32,29 @@ type part struct {
 
 // A holder is the segment that a key goes with.
 type holder struct {
-	index        int32
-	isConcurrent bool // whether a later segment has the key too
+	index  int32
+	rivals int32 // 0, or the index in survey.rivals of the later segments whose record of the key may win too
 }
 
-// A survey says which keys the live segments have. Its slices are in the order of oldestFirst.
+// A survey says which keys the live segments have.
 type survey struct {
-	segments []surveyed
+	segments []surveyed              // in the order of oldestFirst
 	kept     map[*core.Record]holder // the keys that the node has
 	dropped  map[string]holder       // the others
+	rivals   [][]int32
 }
 
 type surveyed struct {
 	*segment
 	count, weight int            // of its records
 	recs          []*core.Record // those that have gone with it at some point
-	shared        []*core.Record // see part.shared
-	sharedKeys    []string       // likewise, for the dropped keys
+	shared        []*core.Record // those for which it has been a rival at some point
 }
 
 // plan divides a compaction that stores the records of all. If they fit into limit bytes, and mayDrop is set, they form one part.
 //
-// A key goes with the last segment that has it, provided that each of its segments has seen the one before. Otherwise the record that
-// wins may be in an earlier segment, so the key goes with that one. No key goes with a later old chunk. That may be a failed write, which a
+// A key goes with the last segment that has it and has seen all earlier ones that do. A later segment that has not is a rival: either
+// record may win, so the part that comes first stores the key. No key goes with a later old chunk. That may be a failed write, which a
 // late call of its writer can still delete or overwrite.
 //
 // With mayDrop, the parts must be stored in order, and omit the keys that the node no longer has. The tombstone of such a key is then the
@@ -99,6 +99,7 @@ func sizeWithin(all map[string]*core.Record, limit int) (size int, fits bool) {
 // survey reads all live segments.
 func (db *DB) survey(ctx context.Context, all map[string]*core.Record) (*survey, error) {
 	sv := &survey{segments: make([]surveyed, len(db.live)), kept: make(map[*core.Record]holder, len(all)), dropped: make(map[string]holder)}
+	sv.rivals = [][]int32{nil}
 	reader := newKeyReader()
 	for i, live := range oldestFirst(db.live) {
 		s, err := db.readSegment(ctx, live.at.id)
@@ -122,23 +123,25 @@ func (sv *survey) note(i int32, key string, weight int, rec *core.Record) {
 	if rec == nil {
 		h, isKnown = sv.dropped[key]
 	}
-	if isKnown && h.index == i { // an old chunk can have a key twice
+	rivals := sv.rivals[h.rivals]
+	isUnseen := func(j int32) bool { return !s.saw(sv.segments[j].segment) }
+	switch {
+	case isKnown && (h.index == i || len(rivals) > 0 && rivals[len(rivals)-1] == i): // an old chunk can have a key twice
 		return
-	}
-	moved := holder{index: i}
-	if isKnown && (h.isConcurrent || !s.saw(sv.segments[h.index].segment) || s.isOld() && rec != nil) {
-		moved = holder{h.index, true}
+	case !isKnown, !(s.isOld() && rec != nil) && !isUnseen(h.index) && !slices.ContainsFunc(rivals, isUnseen):
+		h = holder{index: i}
+	case h.rivals == 0:
+		h.rivals, sv.rivals = int32(len(sv.rivals)), append(sv.rivals, []int32{i})
+	default:
+		sv.rivals[h.rivals] = append(rivals, i)
 	}
 	switch {
 	case rec == nil:
-		key = strings.Clone(key)
-		if sv.dropped[key] = moved; moved.isConcurrent {
-			s.sharedKeys = append(s.sharedKeys, key)
-		}
-	case moved.isConcurrent:
-		sv.kept[rec], s.shared = moved, append(s.shared, rec)
+		sv.dropped[strings.Clone(key)] = h
+	case h.rivals != 0:
+		sv.kept[rec], s.shared = h, append(s.shared, rec)
 	default:
-		sv.kept[rec], s.recs = moved, append(s.recs, rec)
+		sv.kept[rec], s.recs = h, append(s.recs, rec)
 	}
 }
 
@@ -146,7 +149,7 @@ func (sv *survey) note(i int32, key string, weight int, rec *core.Record) {
 func (db *DB) carry(ctx context.Context, sv *survey, mayDrop bool) ([]*core.Record, error) {
 	isCarried := func(key string) bool {
 		h, ok := sv.dropped[key]
-		return ok && (h.isConcurrent || !mayDrop)
+		return ok && (h.rivals != 0 || !mayDrop)
 	}
 	for key := range sv.dropped {
 		if isCarried(key) {
@@ -177,10 +180,12 @@ func (db *DB) readLive(ctx context.Context, isWanted func(key string) bool) ([]*
 // divide returns one part for each segment of sv that is not obsolete, after the part of those that are.
 func (db *DB) divide(sv *survey, carried []*core.Record) []part {
 	parts := make([]part, len(sv.segments))
-	byKey := make(map[string]*core.Record, len(carried))
 	for _, rec := range carried {
-		p := &parts[sv.dropped[rec.Key()].index]
-		p.recs, byKey[rec.Key()] = append(p.recs, rec), rec
+		h := sv.dropped[rec.Key()]
+		parts[h.index].recs = append(parts[h.index].recs, rec)
+		for _, i := range sv.rivals[h.rivals] {
+			parts[i].shared = append(parts[i].shared, rec)
+		}
 	}
 	obsolete := part{segments: make(set)}
 	var others []part
@@ -189,21 +194,17 @@ func (db *DB) divide(sv *survey, carried []*core.Record) []part {
 	for i := range sv.segments {
 		s, p := &sv.segments[i], parts[i]
 		held := slices.DeleteFunc(s.recs, func(rec *core.Record) bool { return int(sv.kept[rec].index) != i })
+		shared := slices.DeleteFunc(s.shared, func(rec *core.Record) bool { return int(sv.kept[rec].index) > i })
 		hidesChunks := i > 0 && s.id == id{oldRun, db.index.First}
 		p.isOrdered = hidesChunks || s.isOld() && s.Seq == 0
-		if len(s.recs)-len(held) == s.count && !hidesChunks {
+		if superseded := len(s.recs) - len(held) + len(s.shared) - len(shared); superseded == s.count && !hidesChunks {
 			obsolete.segments.add(s.id)
 			lastObsolete, count = s, count+1
 			continue
 		}
-		p.segments, p.recs, p.weight, p.shared = make(set), append(held, p.recs...), s.weight, s.shared
+		p.segments, p.recs, p.weight, p.shared = make(set), append(held, p.recs...), s.weight, append(shared, p.shared...)
 		p.segments.add(s.id)
 		p.size = sizeOf(p.recs)
-		for _, key := range s.sharedKeys {
-			if rec := byKey[key]; rec != nil {
-				p.shared = append(p.shared, rec)
-			}
-		}
 		others = append(others, p)
 	}
 	// A step that replaces one empty segment with another frees nothing, and each failed rewrite would lengthen the headers.

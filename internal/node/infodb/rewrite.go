@@ -55,7 +55,8 @@ type compaction struct {
 	note      Note
 	mayBeFull bool // the result of DB.MayBeFull at its beginning
 	hadSpare  bool
-	limit     int // of the size of a step in bytes, unless it has a single part
+	isTight   bool // whether the current step must be as small as possible, because it is the first, and no spare guarantees its room
+	limit     int  // of the size of a step in bytes, unless it has a single part
 
 	plan
 
@@ -76,6 +77,7 @@ func (db *DB) beginCompaction(ctx context.Context, note Note, all map[string]*co
 		c.limit = min(c.limit, db.Size()/(2*spareShare))
 	}
 	c.beginStep()
+	c.isTight = c.mayBeFull && !c.hadSpare
 	c.plan, err = db.plan(ctx, all, c.limit, mayDrop)
 	return c, err
 }
@@ -86,7 +88,7 @@ func (c *compaction) beginStep() {
 
 // isStepFull reports whether p must wait for the next step.
 func (c *compaction) isStepFull(p part) bool {
-	return len(c.step.replaces) > 0 && c.size+p.size > c.limit
+	return len(c.step.replaces) > 0 && (c.size+p.size > c.limit || c.isTight && p.size > 0)
 }
 
 // include adds p to the current step.
@@ -98,6 +100,7 @@ func (c *compaction) include(p part) {
 // flush stores the current step.
 func (c *compaction) flush(ctx context.Context) error {
 	defer c.beginStep()
+	c.isTight = false
 	return c.db.write(ctx, c.step)
 }
 

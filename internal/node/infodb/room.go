@@ -52,7 +52,8 @@ func (db *DB) AppendToFull(ctx context.Context, note Note, recs []*core.Record) 
 	if db.problem != nil || db.unrepaired != nil || len(db.tail.ids) < 2 || sizeOf(recs) > db.tailSize/4 {
 		return false, false
 	}
-	if db.needsWholeSpare() && sizeOf(db.tail.with(recs)) > db.tail.size-db.chunkSize/512 { // the spare would not fit again
+	size := sizeOf(db.tail.with(recs))
+	if size > db.chunkSize*3/4 || db.needsWholeSpare() && size > db.tail.size-db.chunkSize/512 { // the spare would not suffice, or not fit again
 		return false, false
 	}
 	if db.mergeTail(ctx, note, recs, true) != nil {

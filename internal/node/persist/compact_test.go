@@ -1,0 +1,54 @@
+package persist_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// Two small chunks have the same keys, whose values have grown since.
+func TestFullUpgradedStoreWithGrownValues(t *testing.T) {
+	withHost(t, func(h *host) {
+		chunks := make([][]wire.Body, 21)
+		for i := range 300 {
+			chunks[0] = append(chunks[0], oldEntry(fmt.Sprint("k", i), "queued", 1, 0))
+			chunks[1] = append(chunks[1], oldEntry(fmt.Sprint("k", i), "running", 2, 0))
+		}
+		for i := range 1900 {
+			chunks[2+i/100] = append(chunks[2+i/100], oldEntry(fmt.Sprint("k", i), strings.Repeat("v", 10_300), 3, 0))
+		}
+		h.values = oldStore(1, chunks...)
+		h.cfg.Store = &limitedDisk{&h.disk, h.size() * 100 / 88}
+		h.start()
+		defer h.stop()
+		h.pass(3 * time.Minute)
+		for i := range 60 {
+			for j := range 10 {
+				h.change(fmt.Sprint("k", (10*i+j)*7%1900, "=", strings.Repeat("w", 10_300)))
+			}
+			h.confirm(t, fmt.Sprint("knew=", i), 30*time.Minute)
+			h.pass(2 * time.Second)
+		}
+	})
+}
+
+// The core drops a tombstone while Put fails. The store is not full.
+func TestDeletionThatTheCoreHasDropped(t *testing.T) {
+	for failures := range 7 {
+		withHost(t, func(h *host) {
+			h.seed("k=secret")
+			h.cfg.Store = &faultyDisk{limitedDisk{&h.disk, 1 << 30}, failing(failures, "Put", "gossip.log.")}
+			h.start()
+			defer h.stop()
+			h.change("k deleted")
+			h.collect()
+			h.confirm(t, "knew=1", 2*time.Minute)
+			if _, recs := h.open(h.clone()); strings.Contains(describe(recs), "secret") {
+				t.Errorf("after %d failed calls of Put, the deletion is confirmed, and the store holds %q", failures, describe(recs))
+			}
+		})
+	}
+}
