@@ -57,11 +57,11 @@ func (db *DB) Compact(ctx context.Context, note Note, all map[string]*core.Recor
 	}
 }
 
-// including returns all, with those of recs whose keys it lacks. The node may have dropped a tombstone that it has yet to store.
+// including returns all, with those of recs for which it has no later record. The node may have dropped a tombstone that it has yet to store.
 func including(all map[string]*core.Record, recs []*core.Record) map[string]*core.Record {
 	isCopy := false
 	for _, rec := range recs {
-		if all[rec.Key()] == nil {
+		if other := all[rec.Key()]; other == nil || other != rec && core.Wins(rec, other) {
 			if !isCopy {
 				all, isCopy = maps.Collect(maps.All(all)), true
 			}
@@ -117,7 +117,7 @@ func (pc *partialCompaction) chooseParts() {
 	slices.SortStableFunc(pc.candidates, func(a, b candidate) int { return cmp.Compare(a.share, b.share) })
 }
 
-// rate also reports whether p fits into the room of the spare, and either frees room or is small enough to be worth merging.
+// rate also reports whether the unchanged records of p fit into the room of the spare, and p either frees room or is small enough to be worth merging.
 func (pc *partialCompaction) rate(p part) (_ candidate, isUseful bool) {
 	stored := 0
 	for x := range p.segments.all() {
@@ -140,7 +140,11 @@ func (pc *partialCompaction) rate(p part) (_ candidate, isUseful bool) {
 	total := float64(max(p.weight, 1))
 	c := candidate{part: p, share: float64(own+shared/2) / total}
 	c.gain = stored - int(float64(stored)*float64(ownUnchanged+sharedUnchanged/2)/total)
-	fits := own+shared <= max(p.weight, pc.db.chunkSize)+pc.db.chunkSize/128
+	limit := max(p.weight, pc.db.chunkSize) + pc.db.chunkSize/128
+	if own+shared > limit { // pending records that have grown need that room in any case, so the part goes last
+		c.share += 2
+	}
+	fits := ownUnchanged+sharedUnchanged <= limit
 	return c, fits && (minGainShare*c.gain >= stored || stored < pc.db.tailSize/4)
 }
 

@@ -3,6 +3,7 @@ package infodb_test
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -180,4 +181,107 @@ func TestFullOfForgottenTombstones(t *testing.T) {
 	}
 	must(t, n.Compact(t.Context(), note, n.memory, recs))
 	n.check(t)
+}
+
+// Three processes append, compact and rewrite with stale views, while calls of Put fail or land late.
+func TestRandomCompactions(t *testing.T) {
+	count, first := histories(t)
+	for seed := first; seed < first+max(count/10, 20); seed++ {
+		r := rand.New(rand.NewPCG(seed, 1))
+		s := newStore()
+		if seed%2 == 0 {
+			s = writtenOldStore(t, func(n *node) {
+				for range 6 {
+					n.put(t, fmt.Sprint("k", r.IntN(8)), []string{"", "a", "b"}[r.IntN(3)])
+				}
+			})
+		}
+		ns := []*node{s.start(t), s.start(t), s.start(t)}
+		s.elapsed += 2 * time.Minute
+		pend := []map[string]*core.Record{{}, {}, {}}
+		confirmed := maps.Clone(ns[0].memory)
+		late := rows{}
+		for op := range 60 {
+			i := r.IntN(3)
+			if r.IntN(15) == 0 {
+				ns[i], pend[i] = s.start(t), map[string]*core.Record{}
+			}
+			n := ns[i]
+			if seed%4 > 0 {
+				n.Shrink()
+			}
+			s.elapsed += time.Duration(r.IntN(8)) * time.Second
+			if r.IntN(2) == 0 {
+				found, _ := n.Refresh(t.Context(), owner.Cluster, r.IntN(2) == 0, false)
+				n.adopt(found)
+				n.Tidy(t.Context(), func() bool { return true })
+			}
+			for range r.IntN(3) {
+				key := fmt.Sprint("k", r.IntN(8))
+				pend[i][key] = n.change(key, strings.Repeat("v", r.IntN(3)*100))
+			}
+			maps.DeleteFunc(pend[i], func(k string, rec *core.Record) bool { return n.memory[k] != rec })
+			var failed []string
+			s.keepsFailed = true
+			s.before = func(method, key string) error {
+				if method == "Put" && strings.HasPrefix(key, "gossip.log.") && r.IntN(4) == 0 {
+					failed = append(failed, key)
+					return errInjected
+				}
+				return nil
+			}
+			var err error
+			switch recs := sortedRecords(pend[i]); r.IntN(8) {
+			case 0:
+				err = n.Rewrite(t.Context(), note, n.memory)
+			case 1, 2, 3:
+				err = n.Compact(t.Context(), note, n.memory, recs)
+			default:
+				err = n.Append(t.Context(), note, recs)
+			}
+			s.before = nil
+			for _, key := range failed {
+				if v, ok := s.rows[key]; ok && r.IntN(2) == 0 && err != nil {
+					late[key] = v
+					delete(s.rows, key)
+				}
+			}
+			for _, key := range late.keys("") {
+				if r.IntN(4) == 0 {
+					s.rows[key] = late[key]
+					delete(late, key)
+				}
+			}
+			if err == nil {
+				for k, rec := range pend[i] {
+					if c := confirmed[k]; c == nil || core.Wins(rec, c) {
+						confirmed[k] = rec
+					}
+				}
+				clear(pend[i])
+			}
+			c := *s
+			c.rows = maps.Clone(s.rows)
+			got := c.start(t).memory
+			for k, rec := range confirmed {
+				if got[k] == nil || got[k].Body().Stamp.Wall < rec.Body().Stamp.Wall {
+					t.Fatalf("seed %d, op %d: %s has gone back", seed, op, k)
+				}
+			}
+		}
+	}
+}
+
+// The node has dropped a pending tombstone, and all has the older record of another process.
+func TestCompactPrefersPendingDeletion(t *testing.T) {
+	s := newStore()
+	other, n := s.start(t), s.start(t)
+	other.put(t, "gone", "secret")
+	found, _ := n.Refresh(t.Context(), owner.Cluster, true, false)
+	n.adopt(found)
+	s.stamp++
+	must(t, n.Compact(t.Context(), note, n.memory, []*core.Record{record("gone", "", s.stamp)}))
+	if v, ok := s.values(t)["gone"]; ok {
+		t.Errorf("Compact has confirmed the deletion, but a start finds %q", v)
+	}
 }

@@ -54,7 +54,7 @@ type surveyed struct {
 // plan divides a compaction that stores the records of all. If they fit into limit bytes, and mayDrop is set, they form one part.
 //
 // A key goes with the last segment that has it and has seen all earlier ones that do. A later segment that has not is a rival: either
-// record may win, so the part that comes first stores the key. No key goes with a later old chunk. That may be a failed write, which a
+// record may win, so the part that comes first stores the key. No key leaves an old chunk in the range for a later one. That may be a failed write, which a
 // late call of its writer can still delete or overwrite.
 //
 // With mayDrop, the parts must be stored in order, and omit the keys that the node no longer has. The tombstone of such a key is then the
@@ -128,7 +128,7 @@ func (sv *survey) note(i int32, key string, weight int, rec *core.Record) {
 	switch {
 	case isKnown && (h.index == i || len(rivals) > 0 && rivals[len(rivals)-1] == i): // an old chunk can have a key twice
 		return
-	case !isKnown, !(s.isOld() && rec != nil) && !isUnseen(h.index) && !slices.ContainsFunc(rivals, isUnseen):
+	case !isKnown, !(s.isOld() && rec != nil && !sv.segments[h.index].isObsolete) && !isUnseen(h.index) && !slices.ContainsFunc(rivals, isUnseen):
 		h = holder{index: i}
 	case h.rivals == 0:
 		h.rivals, sv.rivals = int32(len(sv.rivals)), append(sv.rivals, []int32{i})

@@ -52,3 +52,22 @@ func TestDeletionThatTheCoreHasDropped(t *testing.T) {
 		})
 	}
 }
+
+// A burst lets the values of the 400 entries in four chunks grow by 5%. The store is at most 90% full afterward.
+func TestBurstOfGrownValues(t *testing.T) {
+	for _, size := range []int{10_300, 10_800} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			withHost(t, func(h *host) {
+				h.values = largeOldStore(15, 10_300)
+				h.cfg.Store = &limitedDisk{&h.disk, (h.size() + 400*(size-10_300)) * 100 / 89}
+				h.start()
+				defer h.stop()
+				h.pass(3 * time.Minute)
+				for i := range 400 {
+					h.change(fmt.Sprint("k", i%100*15+i/100, "=", strings.Repeat("x", size)))
+				}
+				h.confirm(t, "knew=1", rewriteLimit)
+			})
+		})
+	}
+}

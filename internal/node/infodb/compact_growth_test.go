@@ -1,0 +1,61 @@
+package infodb_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// One write changes 300 neighboring entries, whose values grow by 5%. No call fails, except for lack of room.
+func TestFullStoreWithGrownValues(t *testing.T) {
+	for _, size := range []int{10_000, 10_500} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			s := newStore()
+			n := s.start(t)
+			n.fill(t, 1500, 10_000)
+			n.idle(t, 5*time.Minute)
+			s.quota = (n.Size() + 300*500) * 100 / 89
+			var recs []*core.Record
+			for i := range 300 {
+				recs = append(recs, n.change(fmt.Sprint("k", i), strings.Repeat("x", size)))
+			}
+			for round := range 3 {
+				took, err := retryWrite(t, n, recs)
+				if err == nil {
+					n.check(t)
+					return
+				}
+				t.Logf("round %d: %v after %v", round, err, took)
+			}
+			t.Errorf("the write fails for good; Rewrite = %v", n.rewrite(t))
+		})
+	}
+}
+
+// An earlier release has left one chunk below its range, whose values have grown since.
+func TestFullStoreWithGrownKeysBelowRange(t *testing.T) {
+	for _, first := range []int{1, 2} {
+		t.Run(fmt.Sprint("first=", first), func(t *testing.T) {
+			s := writtenOldStore(t, func(n *node) {
+				n.fill(t, 1200, 5)
+				n.fill(t, 2000, 10_000)
+			})
+			for _, key := range []string{"gossip.infos", "gossip.infos.copy"} {
+				s.rows[key] = []byte(strings.Replace(string(s.rows[key]), `"first":1`, fmt.Sprint(`"first":`, first), 1))
+			}
+			s.quota = s.size() * 100 / 89
+			n := s.start(t)
+			n.idle(t, 2*time.Minute)
+			_, _ = n.Refresh(t.Context(), owner.Cluster, true, false)
+			for round := range 2 {
+				recs := fillUp(t, n, func(i int) int { return 1200 + (i*7+round*50)%800 })
+				if took, err := retryWrite(t, n, recs); err != nil || took > 3*time.Minute {
+					t.Fatalf("round %d: a write of 20 KB = %v after %v, want nil within three minutes", round, err, took)
+				}
+			}
+		})
+	}
+}
