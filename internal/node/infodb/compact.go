@@ -88,9 +88,10 @@ type partialCompaction struct {
 // A candidate is a part that frees room.
 type candidate struct {
 	part
-	index int     // in the plan
-	share float64 // the ratio of the bytes that it stores to those that it replaces
-	gain  int     // the bytes that it frees, plus those that its pending records would need in any case
+	index  int     // in the plan
+	growth int     // the bytes by which its pending records make it larger
+	share  float64 // the ratio of the bytes that it stores to those that it replaces
+	gain   int     // the bytes that it frees, plus those that its pending records would need in any case
 }
 
 // chooseParts sets pc.candidates.
@@ -144,6 +145,7 @@ func (pc *partialCompaction) rate(p part) (_ candidate, isUseful bool) {
 	if own+shared > limit { // pending records that have grown need that room in any case, so the part goes last
 		c.share += 2
 	}
+	c.growth = own + shared - max(p.weight, ownUnchanged+sharedUnchanged)
 	fits := ownUnchanged+sharedUnchanged <= limit
 	return c, fits && (minGainShare*c.gain >= stored || stored < pc.db.tailSize/4)
 }
@@ -156,6 +158,14 @@ func (pc *partialCompaction) storeStep(ctx context.Context) error {
 		c.recs = slices.DeleteFunc(slices.Concat(c.recs, c.shared), func(rec *core.Record) bool { return pc.isStored[rec] })
 		if c.size = sizeOf(c.recs); pc.isStepFull(c.part) {
 			break
+		}
+		if c.growth > pc.db.chunkSize/128 && pc.db.needsWholeSpare() {
+			if len(pc.step.replaces) > 0 {
+				break
+			}
+			if err := pc.db.proveRoom(ctx, c.growth, pc.note.MayWait); err != nil {
+				return err
+			}
 		}
 		hasShared = hasShared || len(c.shared) > 0 && c.size > 0
 		for _, rec := range c.recs {

@@ -59,3 +59,69 @@ func TestFullStoreWithGrownKeysBelowRange(t *testing.T) {
 		})
 	}
 }
+
+// Chunk 1 is below the range but newer than chunk 2, which has the confirmed value. Chunk 3 is a failed write, which a late call deletes.
+func TestKeyStaysWithChunkInRange(t *testing.T) {
+	for _, isNewer := range []bool{false, true} {
+		t.Run(fmt.Sprint("isNewer=", isNewer), func(t *testing.T) {
+			s := writtenOldStore(t, func(n *node) {
+				n.put(t, "k", "confirmed")
+				n.put(t, "k", "confirmed")
+				must(t, n.tryAppend(t, n.change("k", "failed"), n.change("big", strings.Repeat("b", 400_000))))
+			})
+			if isNewer {
+				s.rows["gossip.infos.1"], s.rows["gossip.infos.2"] = s.rows["gossip.infos.2"], s.rows["gossip.infos.1"]
+			}
+			for _, key := range []string{"gossip.infos", "gossip.infos.copy"} {
+				s.rows[key] = []byte(strings.Replace(string(s.rows[key]), `"first":1`, `"first":2`, 1))
+			}
+			n := s.start(t)
+			s.elapsed += time.Minute
+			_, _ = n.Refresh(t.Context(), owner.Cluster, true, false)
+			must(t, n.Compact(t.Context(), note, n.memory, nil))
+			n.idle(t, 2*time.Minute)
+			delete(s.rows, "gossip.infos.3")
+			if _, ok := s.values(t)["k"]; !ok {
+				t.Errorf("k is lost; the store has %v", s.keys("gossip."))
+			}
+		})
+	}
+}
+
+// A burst lets small values grow beyond the capacity of the store. After a restart, the user deletes entries in order to make room.
+func TestGrowthLeavesTheSpare(t *testing.T) {
+	for _, count := range []int{100, 600} {
+		t.Run(fmt.Sprint(count), func(t *testing.T) { testGrowthLeavesTheSpare(t, count) })
+	}
+}
+
+func testGrowthLeavesTheSpare(t *testing.T, count int) {
+	s := newStore()
+	n := s.start(t)
+	n.fill(t, 1500, 10_000)
+	var recs []*core.Record
+	for i := range count {
+		recs = append(recs, n.change(fmt.Sprint("g", i), "small"))
+	}
+	must(t, n.tryAppend(t, recs...))
+	n.idle(t, 5*time.Minute)
+	s.quota = s.size() + 200_000
+	recs = nil
+	for i := range count {
+		recs = append(recs, n.change(fmt.Sprint("g", i), strings.Repeat("x", 10_000)))
+	}
+	_, err := retryWrite(t, n, recs)
+	t.Logf("the burst = %v; free: %d, spares: %v", err, s.quota-s.size(), s.keys("gossip.spare."))
+	n = s.start(t)
+	n.idle(t, 5*time.Minute)
+	recs = nil
+	for i := range 300 {
+		recs = append(recs, n.change(fmt.Sprint("k", i*5), ""))
+	}
+	for range 3 {
+		if _, err = retryWrite(t, n, recs); err == nil {
+			return
+		}
+	}
+	t.Errorf("deleting 3 MB fails for good: %v; Rewrite = %v; free: %d, spares: %v", err, n.rewrite(t), s.quota-s.size(), s.keys("gossip.spare."))
+}

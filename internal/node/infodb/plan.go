@@ -125,10 +125,12 @@ func (sv *survey) note(i int32, key string, weight int, rec *core.Record) {
 	}
 	rivals := sv.rivals[h.rivals]
 	isUnseen := func(j int32) bool { return !s.saw(sv.segments[j].segment) }
+	counts := func(j int32) bool { return !sv.segments[j].isObsolete }
+	mustStay := isKnown && s.isOld() && rec != nil && (counts(h.index) || slices.ContainsFunc(rivals, counts))
 	switch {
 	case isKnown && (h.index == i || len(rivals) > 0 && rivals[len(rivals)-1] == i): // an old chunk can have a key twice
 		return
-	case !isKnown, !(s.isOld() && rec != nil && !sv.segments[h.index].isObsolete) && !isUnseen(h.index) && !slices.ContainsFunc(rivals, isUnseen):
+	case !isKnown, !mustStay && !isUnseen(h.index) && !slices.ContainsFunc(rivals, isUnseen):
 		h = holder{index: i}
 	case h.rivals == 0:
 		h.rivals, sv.rivals = int32(len(sv.rivals)), append(sv.rivals, []int32{i})

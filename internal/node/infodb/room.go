@@ -175,17 +175,46 @@ func (db *DB) storeSpare(ctx context.Context) error {
 		return nil
 	}
 	if want > 0 && !slices.Contains(db.spares, want) {
-		value := make([]byte, want)
-		_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it cannot fail, and a store cannot compress the result
-		if err := db.store.Put(ctx, sparePrefix+strconv.Itoa(want), value); err != nil {
+		if err := db.putSpare(ctx, want); err != nil {
 			db.spareAt = db.clock.Now().Mono + int64(garbageDelay)
 			return err
 		}
-		db.spares = append(db.spares, want)
 	}
 	db.deleteSpares(ctx, want)
 	if len(db.spares) > min(want, 1) {
 		db.spareAt = db.clock.Now().Mono + int64(garbageDelay)
+	}
+	return nil
+}
+
+// putSpare stores a further spare of the given size.
+func (db *DB) putSpare(ctx context.Context, size int) error {
+	value := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it cannot fail, and a store cannot compress the result
+	if err := db.store.Put(ctx, sparePrefix+strconv.Itoa(size), value); err != nil {
+		return err
+	}
+	db.spares = append(db.spares, size)
+	slices.Sort(db.spares)
+	return nil
+}
+
+// proveRoom stores size bytes beside the spare, and deletes them again. A step can then grow by that much, and the spare still fits afterward.
+func (db *DB) proveRoom(ctx context.Context, size int, mayWait bool) error {
+	attempt := func() error {
+		err := db.storeSpare(ctx)
+		for left, n := size, db.chunkSize; left > 0 && err == nil; left, n = left-n, n-1 { // each size has its own key
+			if n = min(n, left); !slices.Contains(db.spares, n) {
+				err = db.putSpare(ctx, n)
+			}
+		}
+		if len(db.spares) > 1 {
+			db.deleteSpares(ctx, db.spares[len(db.spares)-1])
+		}
+		return err
+	}
+	if err := attempt(); err != nil {
+		return db.retryWithRoom(ctx, err, false, mayWait, attempt)
 	}
 	return nil
 }

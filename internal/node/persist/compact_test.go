@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -67,6 +68,36 @@ func TestBurstOfGrownValues(t *testing.T) {
 					h.change(fmt.Sprint("k", i%100*15+i/100, "=", strings.Repeat("x", size)))
 				}
 				h.confirm(t, "knew=1", rewriteLimit)
+			})
+		})
+	}
+}
+
+// The core has dropped a pending tombstone, and the write that is to store it reads an older value of another process.
+func TestRewritePrefersPendingDeletion(t *testing.T) {
+	for _, isBloated := range []bool{false, true} {
+		t.Run(fmt.Sprint("isBloated=", isBloated), func(t *testing.T) {
+			withHost(t, func(h *host) {
+				h.cfg.Step = func(core.Input) {}
+				h.start()
+				defer h.stop()
+				for i := range 40 {
+					if isBloated {
+						h.write(fmt.Sprint("kbig", i, "=", strings.Repeat("v", 200_000)))
+					}
+				}
+				h.write("k=first")
+				h.pass(2 * time.Second)
+				h.seed("k=secret")
+				for i := range 40 {
+					h.change(fmt.Sprint("kbig", i, "=small"))
+				}
+				h.change("k deleted")
+				h.collect()
+				h.confirm(t, "knew=1", 2*time.Minute)
+				if _, recs := h.open(h.clone()); strings.Contains(describe(recs), "secret") {
+					t.Errorf("the deletion is confirmed, and the store holds the older value")
+				}
 			})
 		})
 	}
