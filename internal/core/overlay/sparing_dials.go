@@ -25,25 +25,50 @@ func (o *Overlay) beginSparingDials() {
 //
 // Only one join at a time goes to an address at which the node knows of a node, because that is likely to lead to a handshake.
 // Other seeds are probably unused, so they cost little, and a long list of them would take minutes one at a time.
+//
+// After a few deployments, most members may have failed long before the outage. They must not hold up the joins to the others, but
+// they may also be the only ones left, so one further join at a time goes to them.
 func (o *Overlay) sparingJoins(seeds []wire.Addr) []wire.Addr {
-	advertised := make(map[wire.Addr]bool, o.members.n)
+	wasAlive := make(map[wire.Addr]bool, o.members.n) // has an element for the address of every member
 	for m := range o.members.all() {
-		advertised[m.Addr], advertised[m.Addr.AsSeed()] = true, true
+		is := wasAlive[m.Addr] || o.wasRecentlyAlive(m)
+		wasAlive[m.Addr], wasAlive[m.Addr.AsSeed()] = is, is
 	}
-	isKnown := func(a wire.Addr) bool { return advertised[a] || o.hasAnswered(a) }
-	if slices.ContainsFunc(o.dials, func(d *Dial) bool { return d.Reason == wire.Join && isKnown(d.Addr) }) {
-		return slices.DeleteFunc(seeds, isKnown)
+	isLikely := func(a wire.Addr) bool {
+		is, isAdvertised := wasAlive[a]
+		return is || !isAdvertised && o.hasAnswered(a)
 	}
-	// Half of the joins go to the other members, or dead seeds could keep the node from ever dialing one.
-	isSeed := make(map[wire.Addr]bool, len(seeds))
-	for _, a := range seeds {
+	isSeed := make(map[wire.Addr]bool, len(o.seeds))
+	for _, a := range o.seeds {
 		isSeed[a] = true
 	}
+	isEarlierMember := func(a wire.Addr) bool { return !wasAlive[a] && !isSeed[a] && !isSeed[a.AsSeed()] }
+	isJoining := func(to func(wire.Addr) bool) bool {
+		return slices.ContainsFunc(o.dials, func(d *Dial) bool { return d.Reason == wire.Join && to(d.Addr) })
+	}
 	others := slices.DeleteFunc(o.joinableMembers(), func(a wire.Addr) bool { return isSeed[a] || isSeed[a.AsSeed()] })
-	if len(others) > 0 && (len(seeds) == 0 || o.rng.IntN(2) == 0) {
+	if isJoining(isLikely) {
+		seeds, others = slices.DeleteFunc(seeds, isLikely), slices.DeleteFunc(others, isLikely)
+	}
+	if isJoining(isEarlierMember) {
+		others = slices.DeleteFunc(others, isEarlierMember)
+	}
+	// Half of the joins go to the other members, or dead seeds could keep the node from ever dialing one.
+	if len(others) == 0 || len(seeds) > 0 && o.rng.IntN(2) != 0 {
+		return seeds
+	}
+	// The members that failed earlier get a few of those joins, because the recent ones may all refuse their dials quickly.
+	recent := slices.DeleteFunc(slices.Clone(others), func(a wire.Addr) bool { return !wasAlive[a] })
+	if len(recent) == 0 || len(recent) == len(others) || o.rng.IntN(anyMemberJoins) == 0 {
 		return others
 	}
-	return seeds
+	return recent
+}
+
+// wasRecentlyAlive reports whether this node took m to be alive until shortly before it lost its last link. A member that was
+// already suspected when this node learned of it does not count.
+func (o *Overlay) wasRecentlyAlive(m *member) bool {
+	return !m.IsLost || m.lostChangedAt >= max(o.aloneAt-recentlyAlive, m.since+settleTime)
 }
 
 // endSparingDials reports whether the node dialed sparingly and now has a peer.

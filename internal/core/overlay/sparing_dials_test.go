@@ -181,3 +181,25 @@ func TestOneProbeAtATimeGoesToSeedsThatHaveAnswered(t *testing.T) {
 		t.Errorf("probes are pending to %v, want one of n11 to n15, one of n31 to n35, and n21 and n22", probed)
 	}
 }
+
+// outageAfterChurn returns an outage of a node whose members 2 to 4 were alive until then, and 21 to 50 have failed long before.
+func outageAfterChurn() *outage {
+	n := newNode(slices.Concat(span(2, 4), span(21, 50))...)
+	p := n.link(2, wire.Join, true)
+	n.skip(time.Minute)
+	n.suspect(span(21, 50)...)
+	n.skip(time.Minute)
+	n.unlink(p)
+	o := &outage{node: n, failAfter: dialTimeout}
+	o.last(15 * time.Second)
+	return o
+}
+
+// Either the recent members or the others may be the only ones left, so neither kind may have to wait for the other.
+func TestCutOffNodeDialsRecentAndEarlierMembers(t *testing.T) {
+	joins := dialedAddrs(outageAfterChurn().last(200*time.Second), wire.Join)
+	earlier := len(slices.DeleteFunc(slices.Clone(joins), func(a wire.Addr) bool { return slices.Contains(addrs(span(2, 4)...), a) }))
+	if recent := len(joins) - earlier; recent < 20 || recent > 41 || earlier < 20 || earlier > 50 {
+		t.Errorf("in 40 dial timeouts, %d joins go to recent members and %d to others, want 20 to 41, and 20 to 50", recent, earlier)
+	}
+}

@@ -69,6 +69,10 @@ const (
 	// sparingAfter is how long a dial of a node without links must go unanswered for the node to dial sparingly. Rule O19; with the dial
 	// timeout instead, an outage of 7 s causes a storm (TestOutagesOfOtherLengths in bottlenecktest).
 	sparingAfter = 1e9
+	// A node that dials sparingly prefers the members that were alive recentlyAlive before it lost its last link, which exceeds the
+	// timeout of a quiet link. One in anyMemberJoins of its joins to members ignores that. Rule O19; without the preference, each
+	// member that is long gone can delay the recovery by a dial timeout (TestOutageAfterChurn).
+	recentlyAlive, anyMemberJoins = 30e9, 8
 	// minLostDials and maxLostDials limit the whole cluster's dials to suspected members per tick. Rule O11; without
 	// such dials, a few nodes carry the traffic between the sides after a partition (TestHeuristics).
 	minLostDials, maxLostDials = 12, 96
