@@ -192,6 +192,10 @@ func (c *conn) receive(p packet) {
 }
 
 // acknowledged handles the news that all segments below ack have arrived.
+//
+// A segment that was sent again gives no sample of the round trip, and without a sample the timeout stays backed off (RFC 6298,
+// sections 3 and 5). Otherwise a sender behind a long queue would never learn the new round trip, and would send every
+// segment several times.
 func (c *conn) acknowledged(ack int) {
 	if s := c.unacked[ack-1]; s.times == 1 && ack > c.recoversUntil {
 		rtt := time.Since(s.firstAt)
@@ -200,8 +204,6 @@ func (c *conn) acknowledged(ack int) {
 		}
 		c.rttvar += ((c.srtt - rtt).Abs() - c.rttvar) / 4
 		c.srtt += (rtt - c.srtt) / 8
-	}
-	if c.srtt > 0 {
 		c.rto = c.srtt + max(4*c.rttvar, minRTO)
 	}
 	usesWindow := float64(c.next-c.acked) >= c.window/2
@@ -213,8 +215,12 @@ func (c *conn) acknowledged(ack int) {
 			c.window += 1 / c.window
 		}
 	}
-	c.next, c.duplicates, c.timeouts, c.isTiming = max(c.next, c.acked), 0, 0, true
-	c.timer.Reset(c.rto)
+	c.next, c.duplicates, c.timeouts, c.isTiming = max(c.next, c.acked), 0, 0, c.acked < c.total
+	if c.isTiming {
+		c.timer.Reset(c.rto)
+	} else {
+		c.timer.Stop() // or the next segment would get only the rest of the timeout (RFC 6298, section 5.2)
+	}
 	if c.acked < c.recoversUntil && c.next >= c.recoversUntil && ack > 1 {
 		c.transmit(c.acked) // a partial acknowledgment shows the next gap
 	}
