@@ -237,3 +237,33 @@ func TestQuietHeartbeatsDoNotHastenAdverts(t *testing.T) {
 		t.Errorf("%d of %d adverts came early, want none", early, advertised)
 	}
 }
+
+// A writer behind slow lines withdraws its offers, because its own data delays a heartbeat. The withdrawals wait behind that data, so
+// the peers must send the heartbeats that the writer now expects before they have heard of it (rule Q4). At these rates, the fragments
+// arrive often enough that the peers see no reason to withdraw their own offers.
+func TestQuietLinksSurviveSlowTransfer(t *testing.T) {
+	const nodes = 5
+	for _, bytesPerSecond := range []float64{7500, 8000} {
+		for seed := range uint64(5) {
+			m, opts := new(packetMeter), quietOptions(nodes, seed+1, quietOn)
+			m.reset()
+			opts.OnEvent = m.observe
+			s := sim.New(opts)
+			for i := range nodes {
+				s.Start(i)
+			}
+			s.RunFor(time.Minute + time.Duration(seed)*450*time.Millisecond) // varies the phase of the heartbeats
+			for i := 1; i < nodes; i++ {
+				s.SetLinkRate(0, i, bytesPerSecond)
+			}
+			m.reset()
+			if err := s.Add(0, "large", make([]byte, 50_000), 0); err != nil {
+				t.Fatal(err)
+			}
+			s.RunFor(30 * time.Second)
+			if m.linksLost > 0 || s.Err() != nil {
+				t.Errorf("%v bytes/s, seed %d: %d links were lost, and the error is %v", bytesPerSecond, seed+1, m.linksLost/2, s.Err())
+			}
+		}
+	}
+}
