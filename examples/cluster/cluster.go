@@ -70,17 +70,14 @@ func newCluster(o options, progress io.Writer) (*cluster, error) {
 	return c, nil
 }
 
-// assemble creates the gossip.Gossip for n. Node 1 keeps refreshing the sentinel, an entry that the other nodes use
-// to detect partitions. Nodes that are cut off from node 1 see the sentinel expire and report that they are
-// partitioned.
+// assemble creates the gossip.Gossip for n.
 func (c *cluster) assemble(n *node, t transport.Transport) (err error) {
 	n.gossip, err = gossip.New(gossip.Config{
-		ClusterID:    "example",
-		Transport:    t,
-		Resolvers:    []resolver.Resolver{c.resolver},
-		NodeID:       n.id,
-		KeepSentinel: n.id == 1,
-		Observer:     c.observer,
+		ClusterID: "example",
+		Transport: t,
+		Resolvers: []resolver.Resolver{c.resolver},
+		NodeID:    n.id,
+		Observer:  c.observer,
 	})
 	if err == nil {
 		_, err = n.gossip.RegisterCallback("", func(key string, _ []byte) {

@@ -1,6 +1,7 @@
 package inspect
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,7 +80,9 @@ func (h *handler) change(r *http.Request) (location string, err error) {
 	} else if err != nil {
 		return "", statusError{err, http.StatusBadRequest}
 	}
-	form := r.PostForm
+	// A form field cannot hold every key, because browsers remove or replace line breaks and NUL in it. The forms for the
+	// selected entry therefore name no key, and mean the one in the URL.
+	form, at := r.PostForm, r.URL.Query()
 	ctx, cancel := context.WithTimeoutCause(r.Context(), writeTimeout, errWriteTimeout)
 	defer cancel()
 	switch {
@@ -88,23 +91,37 @@ func (h *handler) change(r *http.Request) (location string, err error) {
 		id, _ := strconv.ParseUint(node, 10, 64)
 		return "./?" + r.URL.RawQuery, h.act(r.Context(), name, gossip.NodeID(id))
 	case form.Has("delete"):
-		key, at, part := form.Get("delete"), r.URL.Query(), "#infos"
+		key, part := cmp.Or(form.Get("delete"), at.Get("key")), "#infos"
 		if isSystemKey(key) { // the user clicked a member's Forget button
 			part = "#network"
 		}
 		at.Del("key")
 		return "./?" + at.Encode() + part, h.delete(ctx, key)
 	case form.Has("value"):
-		var ttl time.Duration
-		if text := strings.ReplaceAll(form.Get("ttl"), " ", ""); text != "" {
-			if ttl, err = time.ParseDuration(longUnits.ReplaceAllStringFunc(text, inHours)); err != nil {
-				return "", fmt.Errorf("the TTL must be a number with a unit, such as 90s, 24h or 7d, not %q", text)
-			}
+		ttl, err := parseTTL(form.Get("ttl"))
+		if err != nil {
+			return "", err
 		}
-		key, value := form.Get("key"), strings.ReplaceAll(form.Get("value"), "\r\n", "\n") // browsers send line breaks as CRLF
+		key, value := at.Get("key"), strings.ReplaceAll(form.Get("value"), "\r\n", "\n") // browsers send line breaks as CRLF
+		if form.Has("key") {
+			key = form.Get("key")
+		}
 		return "./?key=" + url.QueryEscape(key) + "#info", h.g.Put(ctx, key, []byte(value), &gossip.WriteOptions{TTL: ttl})
 	}
 	return "", errors.New("the form has no value, delete or act field")
+}
+
+// parseTTL parses the TTL of a form. It accepts the words with which the page describes an entry that has none.
+func parseTTL(text string) (time.Duration, error) {
+	compact := strings.Join(strings.Fields(text), "")
+	if compact == "" || strings.EqualFold(compact, "none") || strings.EqualFold(compact, "never") {
+		return 0, nil
+	}
+	ttl, err := time.ParseDuration(longUnits.ReplaceAllStringFunc(compact, inHours))
+	if err != nil {
+		return 0, fmt.Errorf("the TTL must be none, or a number with a unit, such as 90s, 24h or 7d, not %.40q", text)
+	}
+	return ttl, nil
 }
 
 // longUnits matches durations in days and weeks, which time.ParseDuration does not accept.

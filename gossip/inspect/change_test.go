@@ -43,7 +43,7 @@ func TestWriteAndDeleteInfo(t *testing.T) {
 				t.Errorf("entry %q = %q with TTL %v", key, i.Value, i.TTL)
 			}
 		}
-		if page := read(t, h, "/a/?key=flag:a+b"); !strings.Contains(page, `name="delete" value="flag:a b"`) ||
+		if page := read(t, h, "/a/?key=flag:a+b"); !strings.Contains(page, `aria-label="Delete flag:a b"`) ||
 			!strings.Contains(page, `value="1h"`) {
 			t.Error("the page has no Delete button or no prefilled edit form for the entry")
 		}
@@ -256,4 +256,27 @@ func TestCrossOriginPostsAreRejected(t *testing.T) {
 			t.Errorf("POST with %q: status %d, want %d", headers, w.Code, http.StatusForbidden)
 		}
 	}
+}
+
+// TestFormsOfTheSelectedEntry edits and deletes a key that no form field could hold.
+func TestFormsOfTheSelectedEntry(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, _ := start(t, net, 1)
+		const key = "a\r\n\x00b"
+		add(t, g, key, "old")
+		pass(time.Second)
+		h, target := inspect.Handler(g, &inspect.Options{Allow: allowAll}), "/?key="+url.QueryEscape(key)
+		if w := post(h, target, url.Values{"value": {"typed"}, "ttl": {"long"}}); !strings.Contains(w.Body.String(), " open><summary>Edit") ||
+			!strings.Contains(w.Body.String(), "typed</textarea>") {
+			t.Error("after an error, the page does not show the edit form with what was typed")
+		}
+		post(h, target, url.Values{"value": {"new"}, "ttl": {"None"}})
+		if e, err := g.Explain(key); err != nil || string(e.Info.Value) != "new" || e.Info.TTL != 0 {
+			t.Errorf("after the edit, the entry is %q with the TTL %v, %v, want new and none", e.Info.Value, e.Info.TTL, err)
+		}
+		post(h, target, url.Values{"delete": {""}})
+		if _, err := g.GetInfo(key); !errors.Is(err, gossip.ErrNotFound) {
+			t.Errorf("after the deletion, GetInfo returns %v", err)
+		}
+	})
 }

@@ -23,7 +23,8 @@
 // Select a node or an entry to see the route by which it reached this node. The route is animated each time the
 // entry is written. A node knows only its own links and the peer that delivered each member's descriptor, so the
 // diagram is usually incomplete. If several nodes run in one process, as in a demo, set [Options.Nodes]. The
-// diagram then shows every link, and draws the sides of a partition next to each other.
+// diagram then shows every link, and draws the sides of a partition next to each other. The verdict reports such a
+// partition immediately.
 //
 // If nodes have zones (see [gossip.Config.Zone]), the diagram groups them by zone and draws the links between zones
 // in another color.
@@ -41,7 +42,8 @@
 //     starts after the key given in "after", or at the first key if that parameter is absent.
 //   - "info.json?key=key" returns one entry, with the details from [gossip.Gossip.Explain].
 //
-// Values that are text are shown as text. The info.json endpoint decodes the same values as
+// Values that are text are shown as text. In a key, the page escapes the characters that could make it look like another.
+// The info.json endpoint decodes the same values as
 // [gossip.Gossip.GetInfosAsJSON]: descriptors, the system config, and key prefixes registered with
 // [gossip.Key.ShowAsJSON].
 //

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -48,7 +49,8 @@ type Options struct {
 	Actions []Action
 
 	// Nodes returns all nodes of the cluster that run in this process, including stopped nodes, so that the diagram
-	// can show all of their links. If Nodes is nil, the diagram shows only the links known to the handler's node.
+	// can show all of their links, and a node that is no longer a member keeps the buttons of Actions. If Nodes is nil, the
+	// diagram shows only the links known to the handler's node.
 	// Nodes is called for each request, possibly concurrently. The handler does not modify the returned slice.
 	Nodes func() []*gossip.Gossip
 
@@ -179,7 +181,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		kind = "text/html; charset=utf-8"
 		body = h.page(r, "")
 	case "state.json":
-		body = func(*http.Request) ([]byte, error) { return encode(h.state()) }
+		nodes := h.nodes()
+		body = func(*http.Request) ([]byte, error) { return encode(h.state(nodes)) }
 	case "infos.json":
 		body = func(r *http.Request) ([]byte, error) {
 			return encode(h.search(r.FormValue("q"), r.FormValue("after"), isAnyKey, ""))
@@ -222,10 +225,15 @@ func requestPath(r *http.Request) string {
 	return p
 }
 
+// encode returns v as indented JSON, for a terminal. It therefore also escapes the control characters that package json does
+// not, such as U+009B, which can begin an escape sequence.
 func encode(v any) ([]byte, error) {
 	text, err := json.MarshalIndent(v, "", "  ")
+	text = controls.ReplaceAllFunc(text, func(c []byte) []byte { return fmt.Appendf(nil, `\u%04x`, bytes.Runes(c)[0]) })
 	return append(text, '\n'), err
 }
+
+var controls = regexp.MustCompile(`[\x7f-\x9f\x{202a}-\x{202e}\x{2066}-\x{2069}]`)
 
 // send writes text as the response, or reports err if it is not nil. It compresses large responses if the client
 // accepts gzip.

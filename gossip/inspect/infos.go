@@ -98,11 +98,12 @@ func isApplicationKey(key string) bool { return !isSystemKey(key) }
 
 func isAnyKey(string) bool { return true }
 
-// search returns one page of the entries whose keys contain query, ignoring case, and are accepted by filter. It scans
-// only the given key prefixes, which must be sorted. lastKey is the last key of the previous page, or "" for the first
+// search returns one page of the entries whose keys contain query, ignoring case and surrounding spaces, and are
+// accepted by filter. It scans only the given key prefixes, which must be sorted. lastKey is the last key of the previous page, or "" for the first
 // page.
 func (h *handler) search(query, lastKey string, filter func(key string) bool, prefixes ...string) infoList {
 	list := infoList{Query: query, After: lastKey, List: []info{}}
+	query = strings.TrimSpace(query) // a phone's keyboard adds a space after a word
 	lower := strings.ToLower(query)
 	add := func(prefix, from string, partial *bool) {
 		for key, i := range h.scan(prefix, from, partial) {
@@ -171,7 +172,7 @@ func (e *explanation) fields() url.Values {
 	if v := e.Value; e.Announced || v.Hidden || v.Cut || v.Text == "" && v.Size > 0 || strings.Contains(v.Text, "\r") {
 		return nil
 	}
-	form := url.Values{"key": {e.Key}, "value": {e.Value.Text}}
+	form := url.Values{"value": {e.Value.Text}}
 	if e.ttl > 0 {
 		form.Set("ttl", strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(e.ttl.String()))
 	}

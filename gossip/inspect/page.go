@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -15,8 +16,8 @@ import (
 
 var page = template.Must(template.New("page.html").Funcs(template.FuncMap{
 	"ago": ago, "causeList": causeList, "count": count, "dump": hex.Dump, "label": label, "named": named,
-	"plural": plural, "seconds": seconds, "short": short, "shortKey": shortKey, "size": size, "span": span,
-	"stateLabel": stateLabel, "visible": visible,
+	"plural": plural, "readable": readable, "seconds": seconds, "short": short, "shortKey": shortKey, "shortValue": shortValue,
+	"size": size, "span": span, "stateLabel": stateLabel, "visible": visible,
 }).ParseFS(assets, "page.html"))
 
 // pageData is the input to the template page.html.
@@ -44,8 +45,10 @@ type pageData struct {
 	Allowed       bool       // Options.Allow accepts this client
 	PageActions   []Action   // actions shown once on the page
 	MemberActions []Action   // actions shown for each member
+	Outsiders     []nodeName // the nodes of Options.Nodes that are not members, and would otherwise have no MemberActions
 	Edit          url.Values // values for the form that edits Info, or nil if it cannot be edited
-	Submitted     url.Values // the form that the client posted, shown again after an error
+	EditFailed    bool       // Edit is the form that the client posted, shown again after an error
+	Submitted     url.Values // the form for a new entry that the client posted, shown again after an error
 }
 
 // page returns a function that renders the page. If errText is not empty, the page shows it as an error message.
@@ -64,16 +67,15 @@ func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]b
 			data.PageActions = append(data.PageActions, a)
 		}
 	}
-	var nodes []*gossip.Gossip // stays nil if Options.Nodes is not set
-	if h.opts.Nodes != nil {
-		nodes = append([]*gossip.Gossip{}, h.opts.Nodes()...)
-		nodes = slices.DeleteFunc(nodes, func(g *gossip.Gossip) bool { return g == nil })
-	}
+	nodes := h.nodes()
 	return func(r *http.Request) ([]byte, error) {
 		data.Query, data.After, data.Filter = r.FormValue("q"), r.FormValue("after"), r.FormValue("member")
-		data.Key, data.Brief, data.Submitted = r.FormValue("key"), r.FormValue("infos") == "no", r.PostForm
+		data.Key, data.Brief = r.FormValue("key"), r.FormValue("infos") == "no"
+		if r.PostForm.Has("key") {
+			data.Submitted = r.PostForm
+		}
 		data.Address = data.At()
-		data.State = h.state()
+		data.State = h.state(nodes)
 		// The route of an entry would reveal that its key exists.
 		if _, isMember := syskeys.ParseNode(data.Key, gossip.KeyNodeIDPrefix+":"); isMember || h.restriction == "" {
 			data.Route = h.route(data.Key, data.State.Node.ID, nodes)
@@ -81,6 +83,9 @@ func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]b
 		data.Diagram = draw(connect(&data.State, nodes), data.Route)
 		data.Partial = nodes == nil && len(data.Diagram.Dots) > 2
 		data.Members = data.State.Members.find(data.Filter)
+		if len(data.MemberActions) > 0 {
+			data.Outsiders = outsiders(nodes, data.State.Members.all)
+		}
 		for i, m := range data.State.Members.all {
 			if gossip.MakeNodeIDKey(m.ID) == data.Key {
 				data.Selected = &data.State.Members.all[i]
@@ -92,11 +97,37 @@ func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]b
 			if e, err := h.explain(data.Key); err == nil {
 				data.Info, data.Edit = &e, e.fields()
 			}
+			if r.PostForm.Has("value") && !r.PostForm.Has("key") {
+				data.Edit, data.EditFailed = r.PostForm, true
+			}
 		}
 		var b bytes.Buffer
 		err := page.Execute(&b, &data)
 		return b.Bytes(), err
 	}
+}
+
+// nodes returns the result of Options.Nodes without nil elements. It returns nil only if Options.Nodes is not set.
+func (h *handler) nodes() []*gossip.Gossip {
+	if h.opts.Nodes == nil {
+		return nil
+	}
+	return slices.DeleteFunc(append([]*gossip.Gossip{}, h.opts.Nodes()...), func(g *gossip.Gossip) bool { return g == nil })
+}
+
+// outsiders returns the nodes that are not on the member list, because they have left, were forgotten or have not joined.
+func outsiders(nodes []*gossip.Gossip, members []member) (all []nodeName) {
+	isListed := map[gossip.NodeID]bool{0: true}
+	for _, m := range members {
+		isListed[m.ID] = true
+	}
+	for _, g := range nodes {
+		if id := g.GetNodeID(); !isListed[id] && len(all) < maxMembers {
+			isListed[id] = true
+			all = append(all, nodeName{id, g.NodeName(id)})
+		}
+	}
+	return all
 }
 
 // bothLists returns a page of application entries and a page of system entries. lastKey is the last key of the previous
@@ -115,7 +146,7 @@ func (d *pageData) SystemFound() bool { return len(d.Infos[1].List) > 0 }
 
 // SystemOpen reports whether the list of system keys is initially expanded.
 func (d *pageData) SystemOpen() bool {
-	return isSystemKey(d.After) || d.Query != "" && len(d.Infos[0].List) == 0
+	return isSystemKey(d.After) || strings.TrimSpace(d.Query) != "" && len(d.Infos[0].List) == 0
 }
 
 // At returns the relative URL of this page with some query parameters replaced. The arguments alternate between

@@ -52,10 +52,6 @@ function show(page) {
 	for (const part of ['header', 'main']) morph(document.querySelector(part), page.querySelector(part))
 	if (document.activeElement !== focused[0]) focused.find(e => e.isConnected && e.matches('a, button, input, textarea, summary, [tabindex]'))?.focus({preventScroll: true})
 	document.title = page.title
-	for (const box of document.querySelectorAll('[type=search]')) {
-		const now = page.getElementById(box.id)
-		if (now && document.activeElement !== box) box.value = now.value
-	}
 }
 
 // setReachable updates the indicators that show whether the node is responding.
@@ -106,6 +102,25 @@ function visit() {
 	return refresh()
 }
 
+// withSearches returns the relative URL of address, with the text of the search boxes. A link or a form may have been
+// rendered before that text was typed. The URL is relative because the page's own may contain a password.
+function withSearches(address) {
+	address = new URL(address, location.href)
+	for (const box of document.querySelectorAll('[type=search]')) {
+		if (box.value) address.searchParams.set(box.name, box.value)
+		else address.searchParams.delete(box.name)
+	}
+	return './' + address.search + address.hash
+}
+
+// reveal focuses the element with the given ID, and scrolls to it. Focusing alone leaves an element where it is if any
+// part of it is on the screen.
+function reveal(id) {
+	const element = document.getElementById(id)
+	element?.focus({preventScroll: true})
+	element?.scrollIntoView({block: id === 'diagram' ? 'nearest' : 'start'})
+}
+
 let typing = 0
 document.addEventListener('input', event => {
 	const box = event.target
@@ -113,23 +128,27 @@ document.addEventListener('input', event => {
 	clearTimeout(typing)
 	typing = setTimeout(() => {
 		const address = new URL(location.href)
-		address.searchParams.set(box.name, box.value)
+		address.hash = ''
 		if (box.name === 'q') for (const name of ['after', 'key']) address.searchParams.delete(name)
-		history.replaceState(null, '', './' + address.search) // use a relative URL, because the page's URL may contain a password
+		history.replaceState(null, '', withSearches(address))
 		visit()
 	}, 250)
 })
 document.addEventListener('visibilitychange', refresh)
 
 // Handle internal links and POST forms without reloading the page.
-addEventListener('popstate', visit)
+addEventListener('popstate', () => {
+	for (const box of document.querySelectorAll('[type=search]')) box.value = new URLSearchParams(location.search).get(box.name) ?? ''
+	visit()
+})
 document.addEventListener('click', async event => {
 	const link = event.target.closest('a[href^="./"]')
 	if (!link || event.ctrlKey || event.metaKey || event.shiftKey) return
 	event.preventDefault()
-	history.pushState(null, '', link.getAttribute('href'))
+	clearTimeout(typing)
+	history.pushState(null, '', withSearches(link.getAttribute('href')))
 	await visit()
-	document.getElementById(location.hash.slice(1))?.focus()
+	reveal(location.hash.slice(1))
 })
 document.addEventListener('submit', async event => {
 	const form = event.target, button = event.submitter
@@ -145,9 +164,9 @@ document.addEventListener('submit', async event => {
 		trouble.textContent = page.getElementById('trouble').textContent
 		if (!response.ok) return
 		form.reset()
-		history.replaceState(null, '', './' + new URL(response.url).search)
+		history.replaceState(null, '', withSearches(response.url))
 		await visit()
-		if (body.has('value')) document.getElementById('info')?.focus() // focus the new entry, as the redirect does without JavaScript
+		if (body.has('value')) reveal('info') // show the new entry, as the redirect does without JavaScript
 	} catch { trouble.textContent = 'Request failed: this node is not responding.'
 	} finally { button.ariaDisabled = null }
 })

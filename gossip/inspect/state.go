@@ -52,6 +52,7 @@ type state struct {
 	busyPrefix                     string
 
 	reported          []warning // the result of handler.reportedProblems
+	partitions        int       // the result of countPartitions
 	pauses            hook.Pauses
 	dropsLargePackets bool
 }
@@ -147,7 +148,8 @@ type attempt struct {
 	Why    string    `json:"why"`
 }
 
-func (h *handler) state() state {
+// state returns the current state. The argument is the result of handler.nodes.
+func (h *handler) state(nodes []*gossip.Gossip) state {
 	status := h.g.Status()
 	s := state{
 		Time: h.g.Clock().Now(), Restriction: h.restriction,
@@ -220,12 +222,18 @@ func (h *handler) state() state {
 			s.Node.Program = m.Build
 		}
 	}
+	s.partitions = countPartitions(&s, nodes)
 	s.Verdict = assess(&s)
 	return s
 }
 
 // Since returns the number of seconds from t to s.Time.
 func (s state) Since(t time.Time) float64 { return s.Time.Sub(t).Seconds() }
+
+// MayLackEntries reports whether a key that the node does not have may exist on other nodes.
+func (s state) MayLackEntries() bool {
+	return s.Node.NotReady != "" || s.Node.Withheld > 0 || s.Usage.Incomplete
+}
 
 // Lagging returns the callbacks that are too slow: those whose lag has reached slowCallbackLag.
 func (s state) Lagging() []callback {

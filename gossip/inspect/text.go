@@ -9,28 +9,66 @@ import (
 	"unicode/utf8"
 )
 
-// visible replaces each unprintable character in text with an escape sequence. Keys and values come from peers, and
-// a character such as a right-to-left override could make one key look like another.
+// visible returns a key, or text that may quote one, with an escape sequence for each character that could disguise the
+// key. Keys come from peers, and an invisible character or an unusual space would make one key look like another.
 func visible(text string) string {
+	return escape(text, func(before, r, after rune) bool {
+		switch {
+		case r == '\u200c': // separates the letters of a Persian word, which changes their shape
+			return !unicode.Is(unicode.Arabic, before) || !unicode.Is(unicode.Arabic, after)
+		case r == '\u200d': // joins two emoji into one
+			return !isEmoji(before) && before != emojiSelector || !isEmoji(after)
+		case r == emojiSelector:
+			return !isEmoji(before)
+		}
+		return !unicode.IsPrint(r) || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
+	})
+}
+
+// emojiSelector makes the preceding symbol appear as an emoji.
+const emojiSelector = '\ufe0f'
+
+// isEmoji reports whether r is a pictograph or a skin tone, or another symbol beyond ASCII.
+func isEmoji(r rune) bool { return r >= utf8.RuneSelf && unicode.In(r, unicode.So, unicode.Sk) }
+
+// readable returns a value as it was written. It escapes only the control characters, and those that override the
+// direction of the text after them.
+func readable(text string) string {
+	return escape(text, func(_, r, _ rune) bool {
+		return unicode.IsControl(r) || '\u202a' <= r && r <= '\u202e' || '\u2066' <= r && r <= '\u2069'
+	})
+}
+
+// escape replaces each character of text for which needsEscape is true with an escape sequence, except for line breaks and
+// tabs. It also passes the neighbors of the character, which are 0 at the ends of text.
+func escape(text string, needsEscape func(before, r, after rune) bool) string {
 	var b strings.Builder
-	for _, r := range text {
-		if unicode.IsPrint(r) || r == '\n' || r == '\t' {
+	runes := []rune("\x00" + text + "\x00")
+	for i := 1; i < len(runes)-1; i++ {
+		if r := runes[i]; r == '\n' || r == '\t' || !needsEscape(runes[i-1], r, runes[i+1]) {
 			b.WriteRune(r)
 		} else {
-			quoted := strconv.QuoteRune(r)
+			quoted := strconv.QuoteRuneToASCII(r)
 			b.WriteString(quoted[1 : len(quoted)-1])
 		}
 	}
 	return b.String()
 }
 
-// short collapses the white space in text and truncates it to n characters.
-func short(n int, text string) string {
-	text = strings.Join(strings.Fields(text[:min(len(text), utf8.UTFMax*n+utf8.UTFMax)]), " ")
+// short formats a name as a single line of at most n characters, and escapes it as visible does.
+func short(n int, text string) string { return visible(truncate(n, text)) }
+
+// shortValue is like short, for a value.
+func shortValue(n int, text string) string { return readable(truncate(n, text)) }
+
+// truncate collapses the spaces, tabs and line breaks in text, and cuts it to n characters.
+func truncate(n int, text string) string {
+	isSpace := func(r rune) bool { return r < utf8.RuneSelf && unicode.IsSpace(r) }
+	text = strings.Join(strings.FieldsFunc(text[:min(len(text), utf8.UTFMax*n+utf8.UTFMax)], isSpace), " ")
 	if utf8.RuneCountInString(text) > n {
 		text = string([]rune(text)[:n-1]) + "…"
 	}
-	return visible(text)
+	return text
 }
 
 // shortKey formats a key as a single line of about n characters. It elides the middle of a long key, because long

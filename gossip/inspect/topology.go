@@ -76,6 +76,20 @@ func connect(s *state, nodes []*gossip.Gossip) *topology {
 	return n
 }
 
+// countPartitions returns the number of partitions that the diagram shows. It returns 0 unless nodes has all live members,
+// because a link that the diagram does not know could otherwise connect its parts.
+func countPartitions(s *state, nodes []*gossip.Gossip) int {
+	isHere := map[gossip.NodeID]bool{}
+	for _, g := range nodes {
+		isHere[g.GetNodeID()] = true
+	}
+	isElsewhere := func(m member) bool { return m.State == alive && !isHere[m.ID] }
+	if len(nodes) == 0 || len(nodes) > maxDots || slices.ContainsFunc(s.Members.all, isElsewhere) {
+		return 0
+	}
+	return len(connect(s, nodes).parts)
+}
+
 // add adds a node unless it is already present. It returns false if the node does not fit because the topology has
 // maxDots nodes.
 func (n *topology) add(id gossip.NodeID, name, state string) bool {

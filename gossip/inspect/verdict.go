@@ -3,6 +3,7 @@ package inspect
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -78,9 +79,12 @@ func assess(s *state) verdict {
 			v.Details = append(v.Details, fmt.Sprintf("It is still trying to connect. Cause: %s: %s",
 				s.Attempts[0].Target, s.Attempts[0].Why))
 		}
-	case s.Node.Partitioned:
-		say(levelError, "The cluster is partitioned, or is recovering from a partition.",
-			"This node has links, but no longer receives updates from the node that publishes the sentinel.")
+	// The sentinel also expires if the node that publishes it has crashed. The failed members below then say what is known.
+	case s.Node.Partitioned && s.partitions == 0 && m.Failed+m.Suspect == 0:
+		say(levelError, "The cluster is partitioned, or is recovering from a partition.", noSentinel)
+	}
+	if s.partitions > 1 {
+		say(levelError, fmt.Sprintf("The cluster is split into %d partitions.", s.partitions), "A write reaches only the nodes on its own side.")
 	}
 	if s.Node.AddressError != "" && !s.Node.Paused { // a paused node answers no dials
 		say(levelWarning, "Other nodes cannot reach this node at its advertised address.", "Cause: "+s.Node.AddressError+".")
@@ -159,6 +163,9 @@ func assess(s *state) verdict {
 		say(levelWarning,
 			fmt.Sprintf("%s: %s.", plural(m.Suspect, "member may have failed", "members may have failed"),
 				m.names(suspect)), detail)
+	}
+	if s.Node.Partitioned && linked > 0 && s.partitions <= 1 && !s.Node.Paused && !slices.Contains(v.Details, noSentinel) {
+		say(levelWarning, "The sentinel has expired.", noSentinel)
 	}
 	for _, a := range s.Unreachable[:min(len(s.Unreachable), 3)] {
 		say(levelWarning, fmt.Sprintf("%s is alive, but this node cannot dial it at its advertised address, %s.", a.Node, a.Target),
@@ -255,6 +262,8 @@ func assess(s *state) verdict {
 
 // fullWithdrawalRetention is the value of Status.WithdrawalRetention unless evictions have shortened it.
 const fullWithdrawalRetention = time.Hour
+
+const noSentinel = "This node has links, but no longer receives updates from the node that publishes the sentinel."
 
 // paused is the headline for a node whose event loop was late.
 const paused = "This node was paused or is short of CPU."

@@ -43,7 +43,7 @@ func TestVerdictNearByteLimit(t *testing.T) {
 		pass(time.Second)
 		wantVerdict(t, g, "warning", "The entries are approaching the limit on bytes.")
 		_, table, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "Largest key prefixes")
-		if !strings.Contains(table, "<bdi>&lt;dump&gt;:</bdi>") {
+		if !strings.Contains(table, ">&lt;dump&gt;:</bdi>") {
 			t.Errorf("the page does not list the largest prefix:\n%s", table)
 		}
 	})
@@ -394,5 +394,28 @@ func TestVerdictWhilePlaintextIsAllowed(t *testing.T) {
 		if list, _, _ = strings.Cut(list, "</ul>"); !strings.Contains(list, "old-node") {
 			t.Errorf("the list of plaintext links is %q, want old-node", list)
 		}
+	})
+}
+
+// TestCrashOfTheSentinelsPublisher checks that the page does not take the expiry of the sentinel for a partition.
+func TestCrashOfTheSentinelsPublisher(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		stop := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: 1, Transport: net.Listen("host-1"), KeepSentinel: true}).Start(t.Context())
+		g, _ := start(t, net, 2)
+		start(t, net, 3)
+		pass(10 * time.Second)
+		stop()
+		hasExpired := false
+		for range 120 {
+			pass(500 * time.Millisecond)
+			hasExpired = hasExpired || g.Status().Partitioned
+			if v := readState(t, g).Verdict; strings.Contains(v.Text, "partition") {
+				t.Fatalf("the verdict is %q", v.Text)
+			}
+		}
+		if !hasExpired {
+			t.Error("the sentinel has never expired")
+		}
+		wantVerdict(t, g, "warning", "1 member is not responding: node 1.")
 	})
 }

@@ -1,9 +1,9 @@
 // Command page tests the live page of package inspect in Chromium. It runs examples/cluster, opens the URL that the
 // example prints, and then writes entries, partitions the cluster and kills a node. It fails if the page does not
 // reflect those events, logs an error to the console, contacts another host, or has an accessibility violation
-// according to axe-core, which it downloads with npm. It then tests metadata, calls and topics that contain markup,
-// and finally gossipd's page at a non-loopback address and behind a reverse proxy.
-// Screenshots are saved in .ci/out/page.
+// according to axe-core, which it downloads with npm. It then tests editing, searching and scrolling on a small cluster,
+// metadata, calls and topics that contain markup, and finally gossipd's page at a non-loopback address and behind a reverse
+// proxy. Screenshots are saved in .ci/out/page.
 //
 //	go -C .ci/tools run ./page
 //	go -C .ci/tools run ./page -picture ../../docs/page.png	# also updates the README's screenshot
@@ -81,6 +81,9 @@ func run(ctx context.Context, nodes int, picture string, chat bool) error {
 	ctx, closeBrowser := openBrowser(ctx)
 	defer closeBrowser()
 	if err := check(ctx, link, cluster, nodes, picture, axe); err != nil {
+		return err
+	}
+	if err := checkUse(ctx, dir, axe); err != nil {
 		return err
 	}
 	if err := checkService(ctx, dir, axe); err != nil {
