@@ -47,14 +47,15 @@ proxy_limits() {
 }
 
 # gossipd_clients runs the Python client under gunicorn, uWSGI, eventlet and gevent, and mixes the current clients and daemon
-# with those of the latest release. The versions of Debian 12 and conda-forge differ in what they patch, and in whether uWSGI
-# enables threads by default. Unlike Debian's package uwsgi, its plugins start no service.
+# with those of the latest release, from which it also upgrades a cluster. The versions of Debian 12 and conda-forge differ in what they
+# patch, and in whether uWSGI enables threads by default. Unlike Debian's package uwsgi, its plugins start no service.
 gossipd_clients() {
 	need_root
 	debian python3 curl jq iproute2 gunicorn python3-eventlet python3-gevent uwsgi-plugin-python3 uwsgi-plugin-gevent-python3
 	echo "--- the latest release"
 	build_released_gossipd
 	client_tests MixedClients -released="$out/gossipd-released" -released-clients="$out/released/examples/gossipd/clients"
+	(cd examples/gossipd && isolated_test -v -run='^TestUpgradeFromRelease$' . -released="$out/gossipd-released")
 	echo "--- Debian"
 	client_tests 'Gunicorn|GreenThreads|UWSGI' -green-python=/usr/bin/python3 -uwsgi=uwsgi_python3
 	echo "--- conda-forge"

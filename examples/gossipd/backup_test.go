@@ -80,7 +80,8 @@ func TestImportDamaged(t *testing.T) {
 		{name: "no last line break", text: strings.TrimSpace(a + b + end)},
 		{name: "two backups", text: a + b + end + a + b + end},
 		{name: "Latin-1", text: a + "{\"key\":\"b\",\"text\":\"\xfc\"}\n" + end, err: "line 2: invalid UTF-8"},
-		{name: "some of its lines", text: a + b},
+		{name: "no trailer", text: a + b, err: `the backup is truncated`},
+		{name: "a second backup without a trailer", text: a + b + end + a, err: `add the line {"infos":1}`},
 		{name: "truncated line", text: a + b[:10], err: "line 2: incomplete line"},
 		{name: "a line is missing", text: a + end, err: "line 2: the trailer lists 2 entries, but found 1"},
 		{name: "a comment", text: a + "# a note\n" + b + end, err: "line 2: invalid character '#'"},
@@ -116,8 +117,28 @@ func TestImportDamaged(t *testing.T) {
 	}
 }
 
+// TestImportTruncated cuts a backup off at every byte.
+func TestImportTruncated(t *testing.T) {
+	api := startNode(t, gossip.Config{})
+	for _, key := range []string{"a", "b"} {
+		if _, err := gossipd(t, api, "", "put", key, "1"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	backup, err := gossipd(t, api, "", "export")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for size := range len(backup) + 1 {
+		isWhole := size >= len(strings.TrimSpace(backup))
+		if _, err := gossipd(t, api, backup[:size], "import"); (err == nil) != isWhole {
+			t.Errorf("the import of %q returns %v, want success: %t", backup[:size], err, isWhole)
+		}
+	}
+}
+
 // TestImportAfterDelete restores part of a backup after an accidental deletion. It checks that import suggests
-// --undelete, and warns about a missing trailer.
+// --undelete.
 func TestImportAfterDelete(t *testing.T) {
 	api := startNode(t, gossip.Config{})
 	run := func(in string, args ...string) (out, notes string) {
@@ -138,14 +159,12 @@ func TestImportAfterDelete(t *testing.T) {
 	backup, _ := run("", "export")
 	run("", "delete", "config:mode")
 	run("", "put", "other", "new")
-	const deleted, cut = "add --undelete", "the file is truncated"
-	if _, notes := run(backup, "import"); !strings.Contains(notes, deleted) || strings.Contains(notes, cut) {
+	const deleted = "add --undelete"
+	if _, notes := run(backup, "import"); !strings.Contains(notes, deleted) {
 		t.Errorf("after a delete, import notes %q, want only %q", notes, deleted)
 	}
-	lines := strings.SplitAfter(backup, "\n")
-	_, notes := run(strings.Join(lines[:2], ""), "import", "--overwrite", "--prefix=config:")
-	if !strings.Contains(notes, cut) || strings.Contains(notes, deleted) {
-		t.Errorf("without the last line, import notes %q, want only %q", notes, cut)
+	if _, notes := run(backup, "import", "--overwrite", "--prefix=config:"); notes != "" {
+		t.Errorf("import --overwrite notes %q, want nothing", notes)
 	}
 	for key, want := range map[string]string{"config:mode": "dark", "other": "new"} {
 		if got, _ := run("", "get", key); got != want {
@@ -178,7 +197,7 @@ func TestImportTwoBackupsAfterDelete(t *testing.T) {
 	api := startNode(t, gossip.Config{})
 	const monday, tuesday = `{"key":"k","text":"mon","written":"2026-01-05T00:00:00Z"}`, `{"key":"k","text":"tue","written":"2026-01-06T00:00:00Z"}`
 	for _, lines := range []string{monday + "\n" + tuesday, tuesday + "\n" + monday} {
-		for _, c := range []struct{ in, args string }{{"", "put k now"}, {"", "delete k"}, {lines, "import --undelete"}} {
+		for _, c := range []struct{ in, args string }{{"", "put k now"}, {"", "delete k"}, {lines + "\n" + `{"infos":2}`, "import --undelete"}} {
 			if _, err := gossipd(t, api, c.in, strings.Fields(c.args)...); err != nil {
 				t.Fatalf("gossipd %s = %v, want nil", c.args, err)
 			}
@@ -203,8 +222,9 @@ func TestCommandsBeforeCatchUp(t *testing.T) {
 	p.want("", "put", "job:1", "x")
 	backup := write(t, t.TempDir(), "backup", `{"key":"color","text":"red"}`+"\n"+`{"infos":1}`)
 	for _, c := range []struct{ args, want string }{
-		{"export color", `{"infos":0}`},
-		{"export", "keys may be missing"},
+		{"get color", "may be missing keys"},
+		{"list", "may be missing keys"},
+		{"export", "may be missing keys"},
 		{"import --undelete " + backup, "may be missing keys"},
 		{"delete color", "may be missing keys"},
 		{"delete --prefix job:", "more keys may remain (deleted so far: 1): "},
@@ -226,7 +246,8 @@ func TestImportFuture(t *testing.T) {
 	year := func(n int) string { return time.Now().AddDate(n, 0, 0).Format(time.RFC3339) }
 	written, expires := year(1), year(2)
 	backup := write(t, t.TempDir(), "backup", `{"key":"k","text":"1","written":"`+written+`","expires":"`+expires+`"}
-{"key":"old","text":"1","written":"2020-01-01T00:00:00Z"}`)
+{"key":"old","text":"1","written":"2020-01-01T00:00:00Z"}
+{"infos":2}`)
 	p.want(`for 1 key with a "written" time in the future`, "import", backup)
 	p.want(`"expires":"`+expires+`"`, "export", "k")
 	p.want(`"written":"`+time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC).Local().Format(time.RFC3339)+`"`, "export", "old")

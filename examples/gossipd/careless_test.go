@@ -25,8 +25,6 @@ func TestPrefixMatchesNothing(t *testing.T) {
 		args, out string
 		warning   string // expected in standard error; empty if that must be empty
 	}{
-		{args: "export backup.jsonl", out: `{"infos":0}`, warning: `"gossipd export >FILE"`},
-		{args: "export user:*", out: `{"infos":0}`, warning: literal},
 		{args: "export user:", out: `{"key":"user:ann"`},
 		{args: "list user:*", out: "KEY", warning: literal},
 		{args: "list ^user: --json", out: "[]\n", warning: literal},
@@ -51,6 +49,18 @@ func TestPrefixMatchesNothing(t *testing.T) {
 		}
 		if got := warning.String(); !strings.Contains(got, c.warning) || (got == "") != (c.warning == "") {
 			t.Errorf("gossipd %s warns %q, want %q", c.args, got, c.warning)
+		}
+	}
+}
+
+// TestEmptyExportFails checks that the manual's command does not replace a backup with one that has no keys.
+func TestEmptyExportFails(t *testing.T) {
+	api := startNode(t, gossip.Config{})
+	for args, want := range map[string]string{
+		"export": "this node has no keys", "export backup.jsonl": `"gossipd export >FILE"`, "export user:*": "is not a pattern",
+	} {
+		if _, err := gossipd(t, api, "", strings.Fields(args)...); !strings.Contains(errorText(err), want) {
+			t.Errorf("gossipd %s = %v, want an error with %q", args, err, want)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func useClients(t *testing.T, daemon, cli, dir string) {
 	}{
 		{cli, "put k red", "", 0}, {shell, "get k", "red", 0}, {shell, "put config:k blue", "", 0}, {cli, "get config:k", "blue", 0},
 		{cli, "delete k", "", 0}, {cli, "delete k", "", 3}, {cli, "put --default d v", "", 0}, {cli, "delete --prefix d", "1", 0},
-		{cli, "put limit:api:bob 0/1h", "", 0}, {cli, "allow api cy", "", 0}, {cli, "allow api ann", "", 4},
+		{cli, "put limit:api:bob 1/1h", "", 0}, {cli, "allow api cy", "", 0}, {cli, "allow api ann", "", 4},
 		{cli, "room lobby", "back", 0}, {cli, "event t v", "", 0}, {cli, "meta --set v", "", 0}, {cli, "export", "blue", 0},
 		{cli, "members", "alive", 0}, {cli, "status --json", `"sessions":1`, 0}, {cli, "check --safe --wait=1m", "ready", 0},
 	} {

@@ -88,8 +88,6 @@ func TestClientsSkipStaleValue(t *testing.T) {
 			fmt.Fprintln(w, `[{"key": "config:color", "text": "new"}, {"key": "config:end"}]`)
 		case r.URL.Path == "/v1/infos":
 			fmt.Fprintln(w, "[]")
-		case r.URL.Path == "/v1/status":
-			fmt.Fprintln(w, `{"ready": true, "safe": true}`)
 		}
 	}))
 	t.Cleanup(gossipd.Close)

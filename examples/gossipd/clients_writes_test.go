@@ -7,19 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 )
-
-// suspend stops the process, and waits until the signal has taken effect.
-func (p *process) suspend() (resume func()) {
-	p.cmd.Process.Signal(syscall.SIGSTOP)
-	for {
-		if _, err := syscall.Wait4(p.cmd.Process.Pid, nil, syscall.WUNTRACED, nil); err != syscall.EINTR {
-			return func() { p.cmd.Process.Signal(syscall.SIGCONT) }
-		}
-	}
-}
 
 // TestClientsAbandonedWrite gives up on writes to a paused daemon, and then changes the keys through another daemon.
 func TestClientsAbandonedWrite(t *testing.T) {
@@ -41,12 +30,10 @@ func TestClientsAbandonedWrite(t *testing.T) {
 			for _, args := range []string{"put k3 abandoned", "delete k4"} {
 				py(fmt.Sprintf(`subprocess.run([os.environ["GOSSIPD_TEST_BINARY"], *%q.split()], timeout=2)`, args), "TimeoutExpired")
 			}
-			// A script that does not send the header need not wait for the response.
-			py(`c = gossipd._Connection(paused.api); c.timeout = 60; c.request("PUT", "/v1/info?key=last", b"sent"); c.close()`, "None")
 			py(`revisions = {f"k{i}": other.put(f"k{i}", "new") for i in range(5)}; revisions["gone"] = other.delete("gone")`, "None")
 
 			resume()
-			py(`paused.timeout = 60; until(lambda: other.get("last"))`, "None")
+			py(`paused.timeout = 60; paused.put("last", "v"); until(lambda: other.get("last"))`, "None")
 			for _, client := range []string{"paused", "other"} {
 				py(`[`+client+`.get(k, revision=r) for k, r in revisions.items()]`, "['new', 'new', 'new', 'new', 'new', None]")
 			}
@@ -60,9 +47,10 @@ func TestClientsWarnings(t *testing.T) {
 	py, _ := startPython(t, a)
 	py(`import io, logging; log = io.StringIO(); logging.basicConfig(stream=log)`, "None")
 	py(`bool(a.put("limit:api:ann", "5/1h")), log.getvalue()`, "(True, '')")
-	py(`bool(a.put("limit:api:ann", "0/1h")), log.getvalue()`, "(True, ")
-	py(`log.getvalue().count("WARNING:gossipd:gossipd warns about 'limit:api:ann'")`, "1")
-	a.want("gossipd: warning: ", "put", "limit:api:ann", "0/1h")
+	py(`a.put("limit:api:ann", "0/1h")`, "Error")
+	py(`bool(a.put("limit:api:*", "5/1h")), log.getvalue()`, "(True, ")
+	py(`log.getvalue().count("WARNING:gossipd:gossipd warns about 'limit:api:*'")`, "1")
+	a.want("gossipd: warning: ", "put", "limit:api:*", "5/1h")
 }
 
 // TestClientsPollWithDelete runs the line from the README while a write is on its way from a node that joins later.

@@ -60,9 +60,6 @@ func TestThreeNodeCluster(t *testing.T) {
 	for _, p := range nodes {
 		p.start()
 	}
-	for _, p := range []*process{a, b} { // skip c, which may have been killed before it persisted anything
-		p.want("red", "get", "config:color") // even the first response includes the persisted keys
-	}
 	for _, p := range nodes {
 		p.want("ready", "check", "--wait=30s")
 		p.want("red", "get", "config:color")
@@ -206,7 +203,7 @@ func TestLeaveAndForget(t *testing.T) {
 }
 
 // TestFullClusterRestart stops all nodes concurrently and restarts two of them with a DNS server that no longer resolves
-// their seeds. They must still find each other and have all persisted keys.
+// their seeds. They must still find each other and, once an operator has given up on the third, serve all persisted keys.
 func TestFullClusterRestart(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
@@ -236,6 +233,7 @@ func TestFullClusterRestart(t *testing.T) {
 	}
 	b.follow("members", "--watch")("joined c ")
 	c.follow("members", "--watch")("joined b ")
+	b.want("", "bootstrap")
 	for _, p := range []*process{b, c} {
 		for _, name := range []string{"a", "b", "c"} {
 			p.follow("watch", "config:")("added config:" + name + " = red")

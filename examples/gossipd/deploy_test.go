@@ -24,21 +24,6 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// wantFailure runs a client command until it exits with status 1 and its output contains want. A node may give other
-// reasons first. The test fails if the command ever succeeds.
-func (p *process) wantFailure(want string, args ...string) {
-	p.t.Helper()
-	for end := time.Now().Add(time.Minute); ; {
-		out, code := p.run(append(args, "--wait=200ms")...)
-		if code == 1 && strings.Contains(out, want) {
-			return
-		}
-		if code != 1 || time.Now().After(end) {
-			p.t.Fatalf("on %s, gossipd %q: exit status %d, %q, want 1 and %q", p.name, args, code, out, want)
-		}
-	}
-}
-
 // wantProbe checks the response to a health probe, which must never contain the address of a node.
 func (p *process) wantProbe(path string, status int, want string) {
 	p.t.Helper()
@@ -98,18 +83,14 @@ func TestRollingUpdate(t *testing.T) {
 
 	b := nodes[1]
 	notifies := b.underSystemd()
-	restart(b, "--max-value=1KiB", "--notify-safe")
-	b.want("ready", "check", "--wait=1m")
-	b.want(`"ready":true`, "status", "--json")
-	b.wantProbe("/ready", http.StatusOK, "ok")
+	restart(b, "--max-value=1KiB")
+	b.wantFailure("raise --max-value", "check")
+	b.want(`"ready":false`, "status", "--json")
+	b.wantProbe("/ready", http.StatusServiceUnavailable, "raise --max-value")
 	b.wantFailure("raise --max-value", "check", "--safe")
 	b.wantProbe("/safe", http.StatusServiceUnavailable, "raise --max-value")
 	if notifies(100 * time.Millisecond) {
-		t.Error("with --notify-safe, a node that is missing values notifies systemd")
-	}
-	restart(b, "--max-value=1KiB")
-	if !notifies(time.Minute) {
-		t.Error("without --notify-safe, a node that is missing values does not notify systemd")
+		t.Error("a node that is missing values notifies systemd")
 	}
 
 	restart(b, "--max-bytes=100KiB")
@@ -142,12 +123,11 @@ func TestBootstrap(t *testing.T) {
 	notifies := b.underSystemd()
 	a.start()
 	a.wantFailure(`run "gossipd bootstrap"`, "check", "--safe")
-	a.wantProbe("/safe", http.StatusServiceUnavailable, "gossipd check --safe")
+	a.wantProbe("/safe", http.StatusServiceUnavailable, "gossipd check")
 	b.start()
 	for _, p := range nodes {
-		p.want("ready", "check", "--wait=1m")
 		p.wantFailure("not the address of a member ("+addrs[2], "check", "--safe")
-		p.wantProbe("/safe", http.StatusServiceUnavailable, "gossipd check --safe")
+		p.wantProbe("/safe", http.StatusServiceUnavailable, "gossipd check")
 		p.want(`run "gossipd bootstrap"`, "status")
 	}
 	if notifies(100 * time.Millisecond) {
@@ -177,24 +157,30 @@ func TestBootstrap(t *testing.T) {
 	a.want("ready", "check", "--safe", "--wait=1m")
 }
 
-// TestUnconfirmedShutdown stops a node that has never reached its seed. It must warn, and still succeed.
+// TestUnconfirmedShutdown stops a node that has never reached its seed. It must fail unless it persists its writes.
 func TestUnconfirmedShutdown(t *testing.T) {
 	t.Parallel()
-	for _, how := range []string{"leave", "SIGTERM"} {
-		p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0",
-			"--seeds="+hosts[1]+":"+freePort(t))
+	for _, c := range []struct {
+		how      string
+		hasStore bool
+		status   int
+	}{{"leave", false, 1}, {"SIGTERM", false, 1}, {"leave", true, 0}, {"SIGTERM", true, 0}} {
+		args := []string{"--cluster=test", "--name=a", "--listen=" + hosts[0] + ":0", "--seeds=" + hosts[1] + ":" + freePort(t)}
+		if c.hasStore {
+			args = append(args, "--store="+t.TempDir())
+		}
+		p := newProcess(t, "a", args...)
 		p.start()
 		p.want("", "put", "color", "red")
-		if how == "SIGTERM" {
+		if c.how == "SIGTERM" {
 			p.cmd.Process.Signal(syscall.SIGTERM)
-		} else if out, code := p.run("leave"); out != "" || code != 0 {
-			t.Errorf("gossipd leave: exit status %d, %q, want 0 and no output", code, out)
+		} else if out, code := p.run("leave"); code != c.status {
+			t.Errorf("%+v: the command exits with status %d, %q", c, code, out)
 		}
-		if err := p.cmd.Wait(); err != nil {
-			t.Errorf("after %s, gossipd run ends with %v, want exit status 0", how, err)
-		}
-		if n := strings.Count(p.logs.text.String(), "no member has confirmed this node's last writes"); n != 1 {
-			t.Errorf("after %s, the log has %d warnings about the writes, want 1", how, n)
+		p.cmd.Wait()
+		isReported := strings.Contains(p.logs.text.String(), "gossipd: no member has confirmed this node's last writes")
+		if code := p.cmd.ProcessState.ExitCode(); code != c.status || isReported != (c.status == 1) {
+			t.Errorf("%+v: the daemon exits with status %d, and reports a loss: %t", c, code, isReported)
 		}
 	}
 }

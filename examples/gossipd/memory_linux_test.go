@@ -137,8 +137,8 @@ func TestMemoryCap(t *testing.T) {
 		nodes[2].stop(os.Kill)
 		nodes[2].args = append(nodes[2].args, "--store="+t.TempDir())
 		nodes[2].start()
+		nodes[2].want("ready", "check", "--wait=5m")
 		nodes[2].awaitValues(prefix, acked, size)
-		nodes[2].want("ready", "check", "--wait=1m") // a node has the values a moment before it knows that it has caught up
 		nodes[2].want("", "delete", "--prefix="+prefix, "--replicas=1", "--timeout=1m")
 		if resp, text := nodes[2].fetch("PUT /v1/info?stored=1m&key=k:room", string(valueOf("", 1<<20))); resp.StatusCode != http.StatusOK {
 			t.Errorf("put after deleting: %s", text)
@@ -204,6 +204,7 @@ func floodNodes(t *testing.T, nodes []*process, prefix string, size int, total i
 					for _, key := range keys {
 						body = fmt.Appendf(body, `{"key":"%s","text":"%s"}`+"\n", key, valueOf(key, size))
 					}
+					body = fmt.Appendf(body, `{"infos":%d}`, len(keys))
 				}
 				if put(path, bytes.NewReader(body)) {
 					mu.Lock()
@@ -255,6 +256,12 @@ func (p *process) awaitValues(prefix string, want map[string]bool, size int) {
 
 // crowd runs listings and exports concurrently with watches that never read.
 func (p *process) crowd(prefix string) {
+	for range 100 { // an export fails until the node has noticed that it is no longer behind
+		if _, code := p.run("check", "--max-lag=0s"); code == 0 {
+			break
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
 	ctx, cancel := context.WithCancel(p.t.Context())
 	var watches, listings sync.WaitGroup
 	get := func(path string) (*http.Response, error) {

@@ -12,6 +12,11 @@ info:
     A body of the type application/octet-stream is stored byte for byte, so a generated client must not encode it as JSON.
     With openapi-fetch, pass `bodySerializer: (body) => body`. For a stream, pass `parseAs: "stream"`, or the call never returns.
 
+    A query parameter that is unknown or repeated gets status 400, except on the status page and on --proxy-api.
+
+    A request other than GET or HEAD is dropped with status 503 if its client has closed either direction of the connection, so
+    that a write that has timed out does not replace a newer one. A write that the daemon has begun can still take effect.
+
     Any route of the control API can respond with status 503 at --max-connections or the limit on open files. Streams are refused first.
 
     The address of --metrics serves only /metrics, /live, /ready and /safe.
@@ -38,10 +43,10 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Info"}}}
         "404":
           $ref: "#/components/responses/Failure"
-          description: The node does not have the key.
+          description: The key does not exist.
         "503":
           $ref: "#/components/responses/Failure"
-          description: The revision has not arrived in time.
+          description: The node may be missing keys, or the revision has not arrived in time.
         default: {$ref: "#/components/responses/Failure"}
     put:
       operationId: put
@@ -52,7 +57,6 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
@@ -76,7 +80,6 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -101,7 +104,6 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
@@ -131,7 +133,6 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
@@ -156,7 +157,6 @@ paths:
         - $ref: "#/components/parameters/key"
         - $ref: "#/components/parameters/ttl"
         - $ref: "#/components/parameters/newlines"
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
@@ -182,6 +182,9 @@ paths:
         "200":
           description: OK
           content: {application/json: {schema: {type: array, items: {$ref: "#/components/schemas/Info"}}}}
+        "503":
+          $ref: "#/components/responses/Failure"
+          description: The node may be missing keys.
         default: {$ref: "#/components/responses/Failure"}
     delete:
       operationId: deleteAll
@@ -192,15 +195,13 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
-          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Deletion"}}}
         "503":
           $ref: "#/components/responses/Failure"
-          description: The node is not ready, or the deletions were not confirmed.
+          description: The node may be missing keys, or the deletions were not confirmed.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/keys:
@@ -213,6 +214,9 @@ paths:
         "200":
           description: OK
           content: {application/json: {schema: {type: array, items: {type: string}}}}
+        "503":
+          $ref: "#/components/responses/Failure"
+          description: The node may be missing keys.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/watch:
@@ -229,7 +233,7 @@ paths:
           content: {application/x-ndjson: {schema: {$ref: "#/components/schemas/Info"}}}
         "503":
           $ref: "#/components/responses/Failure"
-          description: There are --max-watches watches, or the daemon is stopping.
+          description: The node is not ready, there are --max-watches watches, or the daemon is stopping.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/explain:
@@ -244,7 +248,10 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Explanation"}}}
         "404":
           $ref: "#/components/responses/Failure"
-          description: The node does not have the key.
+          description: The key does not exist.
+        "503":
+          $ref: "#/components/responses/Failure"
+          description: The node may be missing keys.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/backup:
@@ -257,20 +264,19 @@ paths:
       responses:
         "200":
           description: OK
-          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/x-ndjson: {schema: {type: object}}}
         "503":
           $ref: "#/components/responses/Failure"
-          description: The node is not safe.
+          description: The node may be missing keys, or is behind its peers.
         default: {$ref: "#/components/responses/Failure"}
     put:
       operationId: import
       summary: Import entries
+      description: A backup without its trailer gets status 400, after its entries have been imported.
       parameters:
         - $ref: "#/components/parameters/prefix"
         - $ref: "#/components/parameters/overwrite"
         - $ref: "#/components/parameters/undelete"
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/x-ndjson: {schema: {type: object}}}
       responses:
@@ -280,7 +286,7 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}
         "503":
           $ref: "#/components/responses/Failure"
-          description: The node is at a limit, or is not safe for undelete.
+          description: The node is at a limit, or may be missing keys, which undelete does not allow.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/allow:
@@ -291,7 +297,6 @@ paths:
         - $ref: "#/components/parameters/limiter"
         - $ref: "#/components/parameters/tenant"
         - $ref: "#/components/parameters/cost"
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: The request is admitted.
@@ -312,7 +317,7 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Decision"}}}
         "503":
           $ref: "#/components/responses/Failure"
-          description: There are --max-tenants tenants.
+          description: The node is not ready, or there are --max-tenants tenants.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/session:
@@ -322,7 +327,6 @@ paths:
       description: When the response ends, open a new session immediately and enter all users again.
       parameters:
         - $ref: "#/components/parameters/newlines"
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -338,7 +342,6 @@ paths:
       summary: Enter and leave rooms
       parameters:
         - $ref: "#/components/parameters/session"
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/Batch"}}}
       responses:
@@ -369,7 +372,7 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Room"}}}
         "503":
           $ref: "#/components/responses/Failure"
-          description: The daemon is stopping.
+          description: The node may be missing keys, or the daemon is stopping.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/rooms:
@@ -382,7 +385,7 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Rooms"}}}
         "503":
           $ref: "#/components/responses/Failure"
-          description: The daemon is stopping.
+          description: The node may be missing keys, or the daemon is stopping.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/watch-rooms:
@@ -410,7 +413,6 @@ paths:
         - $ref: "#/components/parameters/topic"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
@@ -504,8 +506,6 @@ paths:
     put:
       operationId: setMeta
       summary: Set this node's metadata
-      parameters:
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
@@ -523,7 +523,6 @@ paths:
       summary: Ban a node, with the reason in the body
       parameters:
         - $ref: "#/components/parameters/node"
-        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {text/plain: {schema: {type: string}}}
       responses:
@@ -536,7 +535,6 @@ paths:
       summary: Lift a ban
       parameters:
         - $ref: "#/components/parameters/node"
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -562,7 +560,6 @@ paths:
       parameters:
         - $ref: "#/components/parameters/address"
         - $ref: "#/components/parameters/timeout"
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -579,8 +576,6 @@ paths:
     post:
       operationId: bootstrap
       summary: Declare that this node has the cluster's data
-      parameters:
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -591,12 +586,13 @@ paths:
     post:
       operationId: leave
       summary: Leave the cluster and stop the daemon
-      parameters:
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
           content: {application/json: {schema: {type: object}}}
+        "503":
+          $ref: "#/components/responses/Failure"
+          description: The daemon is stopping, but its last writes may be lost.
         default: {$ref: "#/components/responses/Failure"}
 
   /v1/forget:
@@ -605,7 +601,6 @@ paths:
       summary: Remove a failed member
       parameters:
         - $ref: "#/components/parameters/node"
-        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -627,7 +622,7 @@ paths:
   /ready:
     get:
       operationId: checkReady
-      summary: Check that the node has caught up with a peer
+      summary: Check that the node has the cluster's data
       responses:
         "200":
           description: OK
@@ -639,7 +634,7 @@ paths:
   /safe:
     get:
       operationId: checkSafe
-      summary: Check that the node has the cluster's data
+      summary: Do the same check as /ready
       responses:
         "200":
           description: OK
@@ -805,13 +800,6 @@ components:
       in: query
       schema: {type: integer, minimum: 0, default: 1}
       description: The number of requests to charge. 0 only reads. Above 1, the limit and the remainder count requests of this cost.
-    dropIfClosed:
-      name: Gossipd-Drop-If-Closed
-      in: header
-      schema: {type: boolean}
-      description: >-
-        Drop the request if the client has closed the connection, so that a write that has timed out does not replace a newer
-        one. A write that the daemon has begun can still take effect. A client that closes only its sending direction gets status 503.
     from:
       name: from
       in: query
@@ -939,8 +927,7 @@ components:
     Cache-Control: {description: A decision must not be cached., schema: {type: string, const: no-store}}
     Gossipd-Warning:
       description: >-
-        A problem that did not fail the request, such as an ignored parameter or a tenant's limit that has no effect. The header
-        may be repeated.
+        A problem that did not fail the request, such as a tenant's limit that may have no effect. The header may be repeated.
       schema: {type: string}
     X-RateLimit-Limit: {description: The tenant's limit., schema: {type: integer}}
     X-RateLimit-Remaining: {description: The number of requests that remain., schema: {type: integer}}
@@ -1084,7 +1071,6 @@ components:
         forgotten: {type: integer}
         future: {type: integer}
         blocked: {type: integer}
-        no_end: {type: boolean}
     Info:
       description: >-
         An entry. `text` is absent if the value is empty or not UTF-8. In a watch, `event` is added, updated, deleted, expired

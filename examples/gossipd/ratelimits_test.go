@@ -60,16 +60,25 @@ func TestAllowCommand(t *testing.T) {
 	}
 }
 
+// TestLimitsWithoutSeeds checks that a daemon that is not ready gives a client no decision, but still limits a proxy, which
+// would otherwise admit every request.
 func TestLimitsWithoutSeeds(t *testing.T) {
 	skipIfShort(t)
 	addrs := freeAddrs(t)
-	p := newProcess(t, "a", "--cluster=limits", "--listen="+addrs[0], "--seeds="+addrs[1], "--rate-limits=api=1/1h")
+	p := newProcess(t, "a", "--cluster=limits", "--listen="+addrs[0], "--seeds="+addrs[1], "--rate-limits=api=1/1h", "--proxy-api="+addrs[2])
 	p.start()
-	p.want("allowed", "allow", "api", "ann")
-	if out, code := p.run("allow", "api", "ann"); code != 4 {
-		t.Errorf("the second request has exit status %d, %q, want 4", code, out)
+	p.fails("allow api ann", "not ready")
+	for _, want := range []int{http.StatusOK, http.StatusTooManyRequests} {
+		resp, err := httpGet("http://" + addrs[2] + "/v1/allow/api/Host")
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != want {
+			t.Errorf("the proxy's request has status %d, want %d", resp.StatusCode, want)
+		}
 	}
-	p.wantProbe("/safe", 503, "")
+	p.wantProbe("/ready", 503, "")
 }
 
 func TestRateLimitSettings(t *testing.T) {

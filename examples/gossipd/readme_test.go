@@ -88,7 +88,7 @@ func TestClientsREADME(t *testing.T) {
 	run := startShell(t)
 	for _, heading := range []string{
 		"Three nodes in two minutes", "Share configuration", "Read your own write", "Limit request rates", "See who is online",
-		"Revisions", "Writes that time out",
+		"Revisions",
 	} {
 		run(addresses.Replace(readmeBlock(t, heading, "sh")))
 	}

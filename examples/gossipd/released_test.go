@@ -27,8 +27,11 @@ var (
 // goldenFile has a line for each step of TestReleased, followed by an indented line for each fact.
 const goldenFile = "testdata/released.golden"
 
-// withdrawnFacts are the facts of the released gossipd whose removal the changelog lists. The golden file omits them.
-var withdrawnFacts = []string{"metric grapevine_infos_outdated_total counter"}
+// withdrawnFacts has, for each step, the facts of the released gossipd whose removal the changelog lists. The golden file omits them.
+var withdrawnFacts = map[string][]string{
+	"a: GET /metrics":       {"metric grapevine_infos_outdated_total counter"},
+	"alone: gossipd export": {"json $0 is an object", "json $0.infos = 0"},
+}
 
 // TestReleased pins what scripts rely on in the release that docs/upgrading.md promises to support: exit codes, HTTP status
 // codes, media types, JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists those
@@ -66,13 +69,14 @@ func TestReleased(t *testing.T) {
 	r.command(a, "", "unbar b")
 	r.command(a, "", "unbar b")
 
-	// This node never catches up, because its only seed accepts connections and does not answer.
+	// This node never catches up, because its only seed accepts connections and does not answer. Its store keeps its write
+	// from being reported as lost.
 	silent, err := net.Listen("tcp", hosts[2]+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	alone := r.start("alone", "--listen="+hosts[2]+":0", "--seeds="+silent.Addr().String())
+	alone := r.start("alone", "--listen="+hosts[2]+":0", "--seeds="+silent.Addr().String(), "--store="+t.TempDir())
 	for _, args := range []string{"check", "check --json", "export", "delete color", "delete --all", "put color red"} {
 		r.command(alone, "", args)
 	}
@@ -162,7 +166,7 @@ func (r *recorder) keyCommands(p *process) {
 	r.command(p, "", "export config:raw")
 	r.command(p, strings.Repeat("x", 2000), "put large -")
 	r.command(p, `{"key":"imported","text":"x"}`+"\n"+`{"infos":1}`, "import")
-	r.command(p, `{"key":"imported","text":"x"}`, "import --overwrite")
+	r.command(p, `{"key":"imported","text":"x"}`+"\n"+`{"infos":1}`, "import --overwrite")
 	r.command(p, "nonsense", "import")
 }
 
@@ -187,7 +191,8 @@ func (r *recorder) requests(p *process) {
 	r.request(p, "PUT /v1/backup", `{"key":"old","text":"x","written":"2020-01-01T00:00:00Z"}
 {"key":"config:color","text":"x","written":"2020-01-01T00:00:00Z"}
 {"key":"d","text":"x","written":"2020-01-01T00:00:00Z"}
-{"key":"expired","text":"x","written":"2020-01-01T00:00:00Z","expires":"2020-01-02T00:00:00Z"}`)
+{"key":"expired","text":"x","written":"2020-01-01T00:00:00Z","expires":"2020-01-02T00:00:00Z"}
+{"infos":4}`)
 }
 
 // A recorder runs the steps of TestReleased and collects their facts.
@@ -372,7 +377,7 @@ func (r *recorder) writeGolden() {
 	for _, step := range slices.Sorted(maps.Keys(r.facts)) {
 		fmt.Fprintln(&text, step)
 		for _, fact := range r.facts[step] {
-			if !slices.Contains(withdrawnFacts, fact) {
+			if !slices.Contains(withdrawnFacts[step], fact) {
 				fmt.Fprintf(&text, "\t%s\n", fact)
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// startCluster starts three daemons that list each other as seeds, and waits until they are safe.
+// startCluster starts three daemons that list each other as seeds, and waits until they are ready.
 func startCluster(t *testing.T) (a, b, c *process) {
 	addrs := freeAddrs(t)
 	var nodes []*process
@@ -20,7 +20,7 @@ func startCluster(t *testing.T) (a, b, c *process) {
 		nodes = append(nodes, p)
 	}
 	for _, p := range nodes {
-		p.want("ready", "check", "--safe", "--wait=1m")
+		p.want("ready", "check", "--wait=1m")
 	}
 	return nodes[0], nodes[1], nodes[2]
 }
@@ -33,6 +33,21 @@ func (p *process) fails(args string, texts ...string) {
 	for _, text := range texts {
 		if code != 1 || !strings.Contains(out, text) {
 			p.t.Errorf("on %s, gossipd %s: exit status %d, %q, want 1 and %q", p.name, args, code, out, text)
+		}
+	}
+}
+
+// wantFailure runs a client command until it exits with status 1 and its output contains want. A node may give other
+// reasons first. The test fails if the command ever succeeds.
+func (p *process) wantFailure(want string, args ...string) {
+	p.t.Helper()
+	for end := time.Now().Add(time.Minute); ; {
+		out, code := p.run(append(args, "--wait=200ms")...)
+		if code == 1 && strings.Contains(out, want) {
+			return
+		}
+		if code != 1 || time.Now().After(end) {
+			p.t.Fatalf("on %s, gossipd %q: exit status %d, %q, want 1 and %q", p.name, args, code, out, want)
 		}
 	}
 }
@@ -63,8 +78,8 @@ func TestDeleteAfterWriteElsewhere(t *testing.T) {
 	}
 }
 
-// TestClusterThatIsNeverSafe follows the advice in the errors of a cluster that has a seed that does not exist.
-func TestClusterThatIsNeverSafe(t *testing.T) {
+// TestClusterThatIsNeverReady follows the advice in the errors of a cluster that has a seed that does not exist.
+func TestClusterThatIsNeverReady(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	addrs := freeAddrs(t)
@@ -75,13 +90,14 @@ func TestClusterThatIsNeverSafe(t *testing.T) {
 		nodes = append(nodes, p)
 	}
 	a := nodes[0]
-	a.want("ready", "check", "--wait=1m")
+	a.wantFailure("not the address of a member", "check")
 	a.want("", "put", "color", "red")
 	a.fails("export", `{"key":"color","text":"red"`, addrs[2], `run "gossipd bootstrap"`)
 
 	a.want("", "bootstrap")
+	a.want("ready", "check", "--wait=1m")
 	a.want(`{"infos":1}`, "export")
-	backup := write(t, t.TempDir(), "backup", `{"key":"size","text":"1"}`)
+	backup := write(t, t.TempDir(), "backup", `{"key":"size","text":"1"}`+"\n"+`{"infos":1}`)
 	a.want("written: 1", "import", "--undelete", backup)
 	a.want("2\n", "delete", "--all")
 }
@@ -107,7 +123,7 @@ func TestExportResponseIsCutOff(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
-	if text, err := io.ReadAll(resp.Body); err == nil || !strings.Contains(string(text), `"red"`) {
-		t.Errorf("the command receives %q, %v, want the key and an error", text, err)
+	if text, err := io.ReadAll(resp.Body); err == nil || !strings.Contains(string(text), `"red"`) || strings.Contains(string(text), "infos") {
+		t.Errorf("the command receives %q, %v, want the key, no trailer, and an error", text, err)
 	}
 }

@@ -11,25 +11,24 @@ import (
 )
 
 // restartWithoutData restarts b and c while a, which is then the only node with the data, is suspended. It returns when
-// they have caught up from each other, and so are ready and empty. The function resume lets a continue.
+// they have caught up from each other, and are still empty. The function resume lets a continue.
 func restartWithoutData(a, b, c *process) (resume func()) {
 	a.cmd.Process.Signal(syscall.SIGSTOP)
 	b.stop(os.Kill)
 	c.stop(os.Kill)
 	b.start()
 	c.start()
-	b.want("ready", "check", "--wait=1m")
-	c.want("ready", "check", "--wait=1m")
-	c.fails("check --safe", "not safe")
+	b.wantFailure("not the address of a member", "check")
+	c.wantFailure("not the address of a member", "check")
 	return func() {
 		a.cmd.Process.Signal(syscall.SIGCONT)
-		b.want("ready", "check", "--safe", "--wait=1m")
-		c.want("ready", "check", "--safe", "--wait=1m")
+		b.want("ready", "check", "--wait=1m")
+		c.want("ready", "check", "--wait=1m")
 	}
 }
 
-// TestReadyWithoutData checks that no command takes a node that is ready for one that has the data.
-func TestReadyWithoutData(t *testing.T) {
+// TestCaughtUpWithoutData checks that no command takes a node that has caught up with an empty peer for one that has the data.
+func TestCaughtUpWithoutData(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	a, b, c := startCluster(t)
@@ -43,23 +42,20 @@ func TestReadyWithoutData(t *testing.T) {
 
 	resume := restartWithoutData(a, b, c)
 	const wayOut = "gossipd bootstrap"
-	c.fails("export config:", "keys may be missing", wayOut)
-	c.fails("import --undelete "+backup, "nothing was imported", wayOut)
-	if out, code := c.run("delete", "--prefix", "config:"); code != 0 || !strings.Contains(out, wayOut) {
-		t.Errorf("gossipd delete --prefix: exit status %d, %q, want 0 and a warning", code, out)
+	for _, args := range []string{"export config:", "get config:db", "list config:", "check", "check --safe", "delete --prefix config:"} {
+		c.fails(args, wayOut)
 	}
+	c.fails("import --undelete "+backup, "nothing was imported", wayOut)
 	if resp, text := c.fetch("GET /v1/backup", ""); resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(text, wayOut) {
 		t.Errorf("GET /v1/backup: status %d, %s, want 503 and %q", resp.StatusCode, text, wayOut)
 	}
-	if out, code := c.run("delete", "config:gone"); code != 3 {
-		t.Errorf("gossipd delete: exit status %d, %q, want 3", code, out)
-	}
+	c.fails("delete config:gone", "the deletion was accepted", wayOut)
 	line("gossipd: the ")
-	if got := line(""); !strings.Contains(got, "not reported as deleted") || !strings.Contains(got, wayOut) {
-		t.Errorf("while the node has no data, watch prints %q, want only the reason", got)
-	}
+	late := c.follow("watch", "config:db")
+	late("gossipd: the watch is waiting")
 
 	resume()
+	late("added config:db = current")
 	for _, p := range []*process{a, b, c} {
 		p.want("current", "get", "config:db")
 	}

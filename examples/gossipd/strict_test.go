@@ -10,23 +10,30 @@ import (
 
 const testKey = "q0l5Zk1x+3hYb0t9m2Vd8cR/7aJw4uNfE6sPiHgT1oA="
 
-// TestStrict checks that an empty or unexpanded setting is a warning by default and an error with --strict, and that
-// deliberate settings are neither.
+// TestStrict checks that an empty or unexpanded setting is an error if it is dangerous or with --strict, and a warning otherwise.
+// Deliberate settings are neither.
 func TestStrict(t *testing.T) {
-	for _, c := range []struct{ file, flag, want string }{
+	for _, c := range []struct {
+		file, flag, want string
+		isHarmless       bool
+	}{
 		{file: "shared-keys:", want: "gossipd.yaml:2: shared-keys is empty"},
 		{file: "tls-cert: ''\ntls-key: ~\ntls-ca: \"\"", want: "gossipd.yaml:4: tls-ca is empty"},
 		{file: "tls-names: []", want: "tls-names is empty"},
 		{file: "store:", want: "store is empty"},
-		{file: "name: ${HOSTNAME}", want: "name contains ${HOSTNAME}"},
-		{file: "name: web-$HOSTNAME", want: "name contains $HOSTNAME"},
-		{file: "name: '{{ host }}'", want: "name contains {{ host }}"},
-		{flag: "--name=$(POD_NAME)", want: "--name contains $(POD_NAME)"},
-		{flag: "--name=%COMPUTERNAME%", want: "--name contains %COMPUTERNAME%"},
+		{file: "name: ${HOSTNAME}", want: "name contains ${HOSTNAME}", isHarmless: true},
+		{file: "name: web-$HOSTNAME", want: "name contains $HOSTNAME", isHarmless: true},
+		{file: "name: '{{ host }}'", want: "name contains {{ host }}", isHarmless: true},
+		{flag: "--name=$(POD_NAME)", want: "--name contains $(POD_NAME)", isHarmless: true},
+		{flag: "--name=%COMPUTERNAME%", want: "--name contains %COMPUTERNAME%", isHarmless: true},
 		{flag: "--shared-keys=", want: "--shared-keys is empty"},
 		{flag: "--tls-names= , ", want: "--tls-names is empty"},
 		{file: "shared-keys: /etc/shared.key", flag: "--shared-keys=", want: "--shared-keys is empty"},
 		{file: "name: ${HOSTNAME}", flag: "--name=a"},
+		{flag: "--store=", want: "--store is empty"},
+		{flag: "--seeds=", want: "--seeds is empty", isHarmless: true},
+		{flag: "--store=${DIR}", want: "--store contains ${DIR}"},
+		{flag: "--zone=", want: "--zone is empty", isHarmless: true},
 		{file: "seeds: []"},
 		{file: "keep: $SYS/", flag: "--store=" + t.TempDir()},
 		{flag: "--listen=127.0.0.1:7946"},
@@ -37,8 +44,9 @@ func TestStrict(t *testing.T) {
 			args = append(args, c.flag)
 		}
 		out, err := gossipd(t, "unix:"+dir+"/api", "", args...)
-		if warned := strings.HasPrefix(out, "Configuration has warnings"); err != nil || warned != (c.want != "") {
-			t.Errorf("file %q, flag %q: output %q, error %v, want a warning: %t", c.file, c.flag, out, err, c.want != "")
+		isError, warned := c.want != "" && !c.isHarmless, strings.HasPrefix(out, "Configuration has warnings")
+		if (err != nil) != isError || isError && !strings.Contains(err.Error(), c.want) || warned != c.isHarmless {
+			t.Errorf("file %q, flag %q: output %q, error %v, want an error: %t, a warning: %t", c.file, c.flag, out, err, isError, c.isHarmless)
 		}
 		_, err = gossipd(t, "unix:"+dir+"/api", "", append(args, "--strict")...)
 		if !strings.Contains(errorText(err), c.want) || (err == nil) != (c.want == "") {
@@ -71,15 +79,18 @@ func TestEncryptionIsReported(t *testing.T) {
 	t.Parallel()
 	keys := write(t, t.TempDir(), "shared.key", testKey)
 	for file, want := range map[string]string{"": "inks are not encrypted", keys: "inks are encrypted"} {
-		args := []string{"--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--shared-keys=" + file}
+		args := []string{"--cluster=test", "--name=a", "--listen=127.0.0.1:0"}
+		if file != "" {
+			args = append(args, "--shared-keys="+file)
+		}
 		p := newProcess(t, "a", args...)
 		p.want(want, append([]string{"run", "--check"}, args...)...)
 		p.start()
 		p.want("ready", "check", "--wait=1m")
 		p.stop(syscall.SIGTERM)
 		log := p.logs.text.String()
-		if !strings.Contains(log, want) || strings.Contains(log, "setting=--shared-keys") != (file == "") {
-			t.Errorf("with --shared-keys=%s, the log is %s, want %q, and a warning only if the setting is empty", file, log, want)
+		if !strings.Contains(log, want) {
+			t.Errorf("with the key file %q, the log is %s, want %q", file, log, want)
 		}
 	}
 }

@@ -153,6 +153,7 @@ func TestReplicas(t *testing.T) {
 	for i := range jobs {
 		fmt.Fprintf(&lines, `{"key":"job:%d","text":"x"}`+"\n"+`{"key":"task:%[1]d","text":"x"}`+"\n", i)
 	}
+	fmt.Fprintf(&lines, `{"infos":%d}`, 2*jobs)
 	a.want("", "import", write(t, t.TempDir(), "backup", lines.String()))
 
 	for _, args := range []string{
@@ -220,7 +221,7 @@ func TestTombstoneSettings(t *testing.T) {
 		}
 	}
 	line := fmt.Sprintf(`{"key":"old","text":"x","written":%q}`, time.Now().Add(-2*time.Hour).Format(time.RFC3339))
-	p.want("Restored 1 old keys", "import", write(t, t.TempDir(), "backup", line))
+	p.want("Restored 1 old keys", "import", write(t, t.TempDir(), "backup", line+"\n"+`{"infos":1}`))
 
 	for _, name := range []string{"--tombstone-ttl=-1h", "--tombstone-ttl=soon", "--max-tombstones=-1", "--max-silence=-1s"} {
 		out, code := p.run("run", "--check", "--cluster=test", name)
@@ -266,9 +267,9 @@ func TestLimits(t *testing.T) {
 	t.Error("a node with --max-keys=20 takes more than 20 keys")
 }
 
-func TestStrictRejectsUnknownParameter(t *testing.T) {
+func TestUnknownParameter(t *testing.T) {
 	t.Parallel()
-	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--strict")
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
 	p.start()
 	if resp, text := p.fetch("PUT /v1/info?key=k&tll=10s", "v"); resp.StatusCode != http.StatusBadRequest {
 		t.Errorf("PUT with a misspelled ttl: status %d, %q, want 400", resp.StatusCode, text)

@@ -10,9 +10,6 @@ api=${GOSSIPD_API:-127.0.0.1:8000} # or unix:PATH
 to=(--noproxy '*') base=http://${api/#:/127.0.0.1:}
 if [[ $api == unix:* ]]; then to=(--unix-socket "${api#unix:}") base=http://localhost; fi
 
-# write holds the arguments of curl that precede a value. The header makes gossipd drop a write that curl has abandoned.
-write=(-X PUT -H 'Gossipd-Drop-If-Closed: true' --data-raw)
-
 # call sends a request for the path $1, passing the remaining arguments to curl. It prints the response, or fails
 # with the error message from the response.
 call() {
@@ -40,21 +37,21 @@ foreach inputs as $e ({watch: 0, seen: {}}; # seen maps each key to the last wat
 	else .seen[$e.key] = .watch | .print = [$e] end;
 	.print[] | "\(.event) \(.key | key) \(.text // "" | text)")'
 
-# unsafe is a jq program that prints why a node may lack the cluster's data, or an empty line if it has the data.
-unsafe='if .safe then "" else .safe_reason // "not safe" end'
+# waiting is a jq program that prints why a node is not ready, or an empty line if it is.
+waiting='if .ready then "" else .reason // "not ready" end'
 
 case ${1-} in
-put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" "${write[@]}" "$3" >/dev/null ;;
+put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" -X PUT --data-raw "$3" >/dev/null ;;
 hold) # prints gossipd's JSON lines; curl replaces the shell, so that killing this process ends the hold
-	exec curl -sSN --fail-with-body "${to[@]}" "$base/v1/hold?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" "${write[@]}" "$3" ;;
+	exec curl -sSN --fail-with-body "${to[@]}" "$base/v1/hold?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" -X PUT --data-raw "$3" ;;
 get) call "/v1/info?key=$(escape "$2")" | jq -r '.raw_bytes // ""' | base64 -d ;;
 watch) # prints the existing keys and then each change; after an interruption, also the keys deleted in between
 	prefix=$(escape "$2")
 	exec > >(jq --unbuffered -nr "$changes")
 	while true; do
 		echo '{"event": "connecting"}'
-		# Wait until the node is safe. A node that is merely ready may be empty, and all keys would look deleted.
-		if reason=$(call "/v1/status?wait=10s" | jq -er "$unsafe"); then
+		# A node refuses the watch until it is ready, so wait for that, and report the reason only once.
+		if reason=$(call "/v1/status?wait=10s" | jq -er "$waiting"); then
 			if [[ -z $reason ]]; then
 				call "/v1/watch?prefix=$prefix&mark=true" || true
 			elif [[ $reason != "${reported-}" ]]; then

@@ -74,7 +74,7 @@ class Error(Exception):
 
 
 class Unavailable(Error):
-    """The daemon is down, is at a limit, or has not received a write in time. A later attempt may succeed."""
+    """The daemon is down, is not ready, is at a limit, or has not received a write in time. A later attempt may succeed."""
 
 
 class TooOld(Error):
@@ -121,8 +121,8 @@ class Client:
     """Sends requests to one daemon. It connects on demand, and reuses its connections.
 
     api is unix:PATH, HOST:PORT or :PORT, and defaults to $GOSSIPD_API or :8000. While the daemon is unavailable, a call
-    keeps trying for timeout seconds, and then raises Unavailable. The client asks the daemon to drop a write that has timed
-    out, but one that the daemon has already begun can still take effect.
+    keeps trying for timeout seconds, and then raises Unavailable. The daemon drops a write that has timed
+    out, but one that it has already begun can still take effect.
     """
 
     def __init__(self, api: Optional[str] = None, timeout: float = 10):
@@ -174,11 +174,10 @@ class Client:
         return self._retry(attempt).body.get("revision", "")
 
     def get(self, key: str, *, revision: Optional[str] = None) -> Optional[str]:
-        """Returns the value of a key as text, or None if the daemon does not have the key.
+        """Returns the value of a key as text, or None if the key does not exist.
 
         With a revision from put or delete, the result reflects that change or a later one. Without one, the result may be
-        stale, and a daemon that has just started may lack the key; see wait_until_safe. An empty revision raises TooOld,
-        so pass "cookie or None" for one that may be missing.
+        stale. An empty revision raises TooOld, so pass "cookie or None" for one that may be missing.
         """
         value = self.get_bytes(key, revision=revision)
         return None if value is None else value.decode()
@@ -197,12 +196,12 @@ class Client:
         return base64.b64decode(response.body["raw_bytes"] or "") if response.status == 200 else None
 
     def wait_until_safe(self) -> None:
-        """Waits until the daemon has the cluster's data, so that a missing key is really absent."""
+        """Waits until the daemon has the cluster's data. Reads wait for that too."""
 
         def attempt(left):
             status = self._call("GET", "/v1/status", None, (200,), left).body
             if not status["safe"]:
-                raise Unavailable(f"gossipd is not safe: {status['safe_reason']}")
+                raise Unavailable(f"gossipd is not ready: {status['safe_reason']}")
 
         self._retry(attempt)
 
@@ -210,7 +209,7 @@ class Client:
         """Charges a request to a tenant of a limiter from --rate-limits, and returns whether it is admitted.
 
         It makes one attempt of up to timeout seconds, because a second one could charge the tenant twice. Catch
-        Unavailable to decide what happens to requests while the daemon is down, or has --max-tenants tenants.
+        Unavailable to decide what happens to requests while the daemon is down, is not ready, or has --max-tenants tenants.
         With a cost above 1, the limit and the remainder count requests of that cost.
         """
         response = self._call("POST", "/v1/allow", None, (200, 429), timeout, limiter=limiter, tenant=tenant, cost=cost)
@@ -605,7 +604,7 @@ class Session:
         self._changed.notify_all()
 
     def _hold(self):
-        """Keeps a session open. It does not wait for the daemon to be safe, because the other nodes' delay is running."""
+        """Keeps a session open. It does not wait for the daemon to be ready, because the other nodes' delay is running."""
         outage = _Outage("open a session")
         while not self._is_closed:
             connection = _Connection(self._client.api, self._sender._socket_type)
@@ -935,10 +934,8 @@ class _Connection(http.client.HTTPConnection):
         is_reused = self.sock is not None
         if is_reused:
             self.sock.settimeout(seconds)
-        # Without the header, a daemon that resumes after a pause would apply an abandoned write on top of newer ones.
-        is_write = method != "GET" and not target.startswith("/v1/allow?")
         try:
-            self.request(method, target, body, {"Gossipd-Drop-If-Closed": "true"} if is_write else {})
+            self.request(method, target, body)
         except ConnectionError:
             if not is_reused:
                 raise

@@ -33,24 +33,10 @@ def call(method, path, body=None, timeout=30, **query):
     return response
 
 
-def wait_until_safe():
-    """Waits until gossipd has the cluster's data. A node that is merely "ready" may be empty."""
-    reported = None
-    while True:
-        status = json.load(call("GET", "/v1/status", wait="10s"))
-        if status["safe"]:
-            return
-        reason = status["safe_reason"]
-        if reason != reported:
-            reported = reason
-            print("waiting for gossipd:", reason, file=sys.stderr)
-        time.sleep(1)
-
-
 def follow(prefix):
     """Yields the values of all keys that start with prefix, initially and after each change.
 
-    If gossipd restarts, nothing is yielded until it has the cluster's data again.
+    If gossipd restarts, nothing is yielded until it has the cluster's data again, because it refuses the requests.
     """
     last = None
     while True:
@@ -60,7 +46,6 @@ def follow(prefix):
             changes = call("GET", "/v1/watch", timeout=60, prefix=prefix)
             line = "{}"
             while line:
-                wait_until_safe()  # each time, because gossipd may have restarted while the caller was busy
                 infos = json.load(call("GET", "/v1/infos", prefix=prefix))
                 values = {info["key"]: info.get("text", "") for info in infos}
                 if values != last:

@@ -1,7 +1,9 @@
 package api
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -42,23 +44,45 @@ func SplitAddress(addr string) (network, address string, err error) {
 	return "tcp", net.JoinHostPort(host, port), nil
 }
 
-// FindAddress returns the address that a client should dial, given the value addr of its --api flag.
+// ErrForeignSocket reports that the default socket belongs to another user.
+var ErrForeignSocket = errors.New("belongs to another user")
+
+// FindSocket returns the address that a client should dial if the user has chosen none. It also returns an address with
+// an error, which is that of [os.Stat] if there is no socket.
 //
-// That is usually addr itself. But cron and sudo unset XDG_RUNTIME_DIR, which changes the default address. If addr
-// is the default and no socket exists there, FindAddress looks for one in the user's subdirectory of runtimeRoot,
-// which is normally /run/user.
-func FindAddress(addr, runtimeRoot string) string {
-	if os.Getenv("XDG_RUNTIME_DIR") != "" || os.Getenv("GOSSIPD_API") != "" || addr != DefaultAddress() {
-		return addr
-	}
-	if _, err := os.Stat(strings.TrimPrefix(addr, "unix:")); err == nil {
-		return addr
+// The address is usually [DefaultAddress]. But cron and sudo unset XDG_RUNTIME_DIR, which changes that address. If there is
+// no usable socket at it, FindSocket then looks in the user's subdirectory of runtimeRoot, which is normally /run/user.
+//
+// Anyone can create a socket in the temporary directory, and would then receive the user's values and forge the answers. The
+// error therefore wraps [ErrForeignSocket] unless the socket belongs to this user, to root, or to the user who has run sudo.
+func FindSocket(runtimeRoot string) (string, error) {
+	addr := DefaultAddress()
+	err := checkOwner(strings.TrimPrefix(addr, "unix:"))
+	if err == nil || os.Getenv("XDG_RUNTIME_DIR") != "" {
+		return addr, err
 	}
 	for _, user := range []string{os.Getenv("SUDO_UID"), strconv.Itoa(os.Getuid())} {
-		path := filepath.Join(runtimeRoot, user, "gossipd.sock")
-		if _, err := os.Stat(path); err == nil {
-			return "unix:" + path
+		if path := filepath.Join(runtimeRoot, user, "gossipd.sock"); checkOwner(path) == nil {
+			return "unix:" + path, nil
 		}
 	}
-	return addr
+	return addr, err
+}
+
+// checkOwner returns an error unless there is a file at path, and the user can trust its owner. It checks a symbolic link as
+// well as its target, because the owner of the link can redirect it.
+func checkOwner(path string) error {
+	for _, stat := range []func(string) (fs.FileInfo, error){os.Lstat, os.Stat} {
+		info, err := stat(path)
+		if err != nil {
+			return err
+		}
+		owner, isKnown := ownerOf(info)
+		isInvoker := os.Geteuid() == 0 && strconv.Itoa(owner) == os.Getenv("SUDO_UID")
+		if isKnown && owner != 0 && owner != os.Geteuid() && !isInvoker {
+			return fmt.Errorf("the default socket %s %w (UID %d), so nothing was sent: "+
+				"if you trust that user's daemon, set --api or GOSSIPD_API to unix:%[1]s", path, ErrForeignSocket, owner)
+		}
+	}
+	return nil
 }

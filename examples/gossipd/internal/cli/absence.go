@@ -1,58 +1,15 @@
 package cli
 
 import (
+	"errors"
+	"fmt"
 	"net/url"
 	"regexp"
 
 	"github.com/spf13/cobra"
-
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 )
 
-// This file decides what it means that a node does not have a key, and explains it to the user.
-
-// whyNotSafe returns the reason why the node with the status s may not have received the cluster's data, or "" if it
-// has.
-func whyNotSafe(s api.Status) string {
-	switch {
-	case !s.Safe:
-		return "this node is not safe: " + s.SafeReason
-	case !s.Ready:
-		return "this node is not ready: " + s.Reason
-	}
-	return ""
-}
-
-// isLeaving reports whether the node fails the safe check because it is stopping, which takes no data from it.
-func isLeaving(s api.Status) bool {
-	return s.SafeReason == api.ReasonLeaving || s.SafeReason == api.ReasonDraining
-}
-
-// whyLimited returns the limit because of which the node is missing keys, or "" if it is not.
-func whyLimited(s api.Status) string {
-	switch {
-	case s.Withheld > 0:
-		return describeWithheld(s.Withheld)
-	case isIncomplete(s), s.SafeReason == api.ReasonNoRoom:
-		return noRoom
-	}
-	return ""
-}
-
-// whyIncomplete returns the reason why other nodes may have keys that the node is missing, or "" if it has all.
-func whyIncomplete(s api.Status) string {
-	if why := whyLimited(s); why != "" || s.Ready && isLeaving(s) {
-		return why
-	}
-	return whyNotSafe(s)
-}
-
-// warnIfIncomplete prints the consequence and its reason if other nodes may have keys that the node is missing.
-func (c *client) warnIfIncomplete(cmd *cobra.Command, consequence string) {
-	if s, err := c.ready(cmd.Context(), 0); err == nil && whyIncomplete(s) != "" {
-		cmd.PrintErrln(consequence + ": " + whyIncomplete(s))
-	}
-}
+// This file explains to the user why a prefix matches no key.
 
 // prefixOf returns the optional argument PREFIX.
 func prefixOf(args []string) string {
@@ -95,15 +52,14 @@ func (c *client) explainIdleWatch(cmd *cobra.Command, prefix string) {
 	})
 }
 
-// explainEmptyBackup warns that an export with the given prefix has found no key.
-func explainEmptyBackup(cmd *cobra.Command, prefix string) {
+// emptyBackupError returns the error for an export with the given prefix that has found no key.
+func emptyBackupError(prefix string) error {
 	advice := patternAdvice(prefix)
 	switch {
 	case prefix == "":
-		cmd.PrintErrln("The backup is empty, because this node has no keys to back up")
-		return
+		return errors.New("the backup is empty, because this node has no keys to back up")
 	case advice == "":
 		advice = `: the argument is a prefix and not a file, so to write a file, run "gossipd export >FILE"`
 	}
-	cmd.PrintErrf("The backup is empty, because no key starts with %q%s\n", prefix, advice)
+	return fmt.Errorf("the backup is empty, because no key starts with %q%s", prefix, advice)
 }

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -26,10 +25,10 @@ Each line is a JSON object with the fields "key", "text" (or "raw_bytes" in base
 UTF-8), "written" and, if the key has a TTL, "expires". The last line is a trailer with the number of entries;
 if it is missing, the backup is truncated.
 
-If this node may not have the cluster's data (see "gossipd check --safe"), export writes the keys that the node
-has and then fails. If the node has caught up, but is missing keys because of --max-value or --max-bytes, export
-prints a warning to standard error and still exits with status 0, unless the node is not safe and has no keys.`,
-		Example: `  gossipd export >backup.jsonl`,
+The exit status is 0 only if the backup is fit to replace an earlier one. If this node is not ready, is behind its
+peers, or is missing keys because of --max-value or --max-bytes, export writes the keys that the node has, without the
+trailer, and fails. It also fails if there is no key, as on a node that has restarted without its data.`,
+		Example: `  gossipd export >backup.new && mv backup.new backup.jsonl`,
 		Args:    args(0, 1),
 		RunE:    c.export,
 	}
@@ -37,31 +36,18 @@ prints a warning to standard error and still exits with status 0, unless the nod
 
 // export implements "gossipd export".
 func (c *client) export(cmd *cobra.Command, prefixes []string) error {
-	before, err := c.ready(cmd.Context(), 0)
-	if err == nil && before.Ready && whyLimited(before) == "" && whyIncomplete(before) != "" {
-		before, err = c.safe(cmd.Context(), api.SafeDelay)
-	}
+	resp, err := c.call(cmd.Context(), http.MethodGet, "/v1/backup", url.Values{"prefix": prefixes}, nil)
 	if err != nil {
 		return err
 	}
-
-	isEmpty, err := c.copy(cmd, "/v1/backup", url.Values{"prefix": prefixes}, `{"infos":0}`)
-	switch {
-	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
-		return err
-	case whyNotSafe(before) != "" && (err != nil || !before.Ready): // a daemon without the data cuts its response off
-		return errors.New("keys may be missing because " + whyNotSafe(before))
-	case err != nil:
-		return err
-	case whyLimited(before) != "":
-		cmd.PrintErrln("The backup may be incomplete: " + whyLimited(before))
-	case whyIncomplete(before) != "":
-		return errors.New("keys may be missing because " + whyIncomplete(before))
+	isEmpty, err := copyBody(cmd, resp, `{"infos":0}`)
+	switch why := resp.Header.Get(api.HeaderWarning); {
+	case why != "":
+		return errors.New("the backup is incomplete: " + oneLine(why))
+	case isEmpty:
+		return emptyBackupError(prefixOf(prefixes))
 	}
-	if isEmpty {
-		explainEmptyBackup(cmd, prefixOf(prefixes))
-	}
-	return nil
+	return err
 }
 
 func importCommand(c *client) *cobra.Command {
@@ -85,18 +71,18 @@ The last line is a trailer with the number of entries, such as {"infos":1}.
 Each key keeps its original write time and expiration time. An import therefore does not replace newer values,
 and does not restore keys that were deleted after the backup, unless the deletion is older than the daemon's
 --tombstone-ttl (one day by default). --undelete also restores keys that were deleted more recently. It is refused
-unless this node has all of the data (see "gossipd check --safe"), because any missing key would count as deleted.
+unless this node has all of the data (see "gossipd check"), because any missing key would count as deleted.
 --overwrite restores deleted keys and also replaces newer values. If you edit a line by hand, remove its "written"
 field, so that the value is treated as a new write.
 
 A write time in the future causes a warning. Until that time, the key
 ignores imports with correct times, unless you reset it with "gossipd put --repair".
 
-If lines are invalid or missing, import restores all other lines, reports the problems and exits with status 1.
-It is safe to import a backup twice. You can also import selected lines if you leave out the trailer, so a
-missing trailer only causes a warning, even though it may mean that the backup is truncated.`,
+If lines are invalid or missing, or the trailer is, import restores all other lines, reports the problems and
+exits with status 1. It is safe to import a backup twice. To import lines that you wrote or selected, add a trailer.`,
 		Example: `  gossipd import backup.jsonl
   gossipd import --undelete --prefix config: backup.jsonl
+  jq -sc 'map(select(.key == "color")) | .[], {infos: length}' backup.jsonl | gossipd import
   ssh node-1 gossipd export config: | gossipd import`,
 		Args: args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -121,9 +107,6 @@ missing trailer only causes a warning, even though it may mean that the backup i
 			}
 			if prefix != "" && done.Written+done.Newer+done.Deleted+done.Expired == 0 {
 				cmd.PrintErrf("Nothing was imported, because no key in the backup starts with %q%s\n", prefix, patternAdvice(prefix))
-			}
-			if done.NoEnd {
-				cmd.PrintErrln("The backup has no trailer line. Unless you removed it, the file is truncated and keys are missing")
 			}
 			if done.Deleted > 0 {
 				cmd.PrintErrln("Some keys were skipped because they have been deleted: add --undelete to restore them")

@@ -97,7 +97,8 @@ Exit status:
 	root.SetFlagErrorFunc(config.FlagError)
 	root.AddCommand(runCommand(address, version))
 	warn := func(text string) { root.PrintErrln("gossipd: warning:", oneLine(text)) }
-	root.AddCommand(clientCommands(&client{address: address, timeout: time.Minute, warn: warn})...)
+	isDefault := func() bool { return !root.PersistentFlags().Changed("api") && os.Getenv("GOSSIPD_API") == "" }
+	root.AddCommand(clientCommands(&client{address: address, isDefault: isDefault, timeout: time.Minute, warn: warn})...)
 	return root
 }
 
@@ -111,7 +112,8 @@ func runCommand(address *string, version string) *cobra.Command {
 On either signal, the node reports that it is draining, hands its writes to a member that stays, and leaves
 the cluster. Other nodes list it as "left" until it runs again, so use the same signal to restart a node or to
 remove it. A second signal kills the process immediately. SIGHUP also stops the node, but with exit status 129,
-so that systemd restarts it with the current configuration.
+so that systemd restarts it with the current configuration. If no member has confirmed the node's last writes, and it
+does not persist them, the exit status is 1.
 
 Settings can also come from a config file: "cluster: demo" is equivalent to --cluster demo. Flags override the
 file. Relative paths are resolved against the working directory.
@@ -231,15 +233,10 @@ func endOfStream(cmd *cobra.Command, err error) error {
 	return err
 }
 
-// copy sends a GET request and copies the response body to standard output. It reports whether the body begins with
-// none, the response for a prefix that matches no key.
-func (c *client) copy(cmd *cobra.Command, path string, query url.Values, none string) (isEmpty bool, err error) {
-	resp, err := c.call(cmd.Context(), http.MethodGet, path, query, nil)
-	if err != nil {
-		return false, err
-	}
+// copyBody copies the body of resp to standard output, and closes it. It reports whether the body begins with none, the
+// response for a prefix that matches no key.
+func copyBody(cmd *cobra.Command, resp *http.Response, none string) (isEmpty bool, err error) {
 	defer resp.Body.Close()
-
 	var head bytes.Buffer
 	if _, err = io.CopyN(io.MultiWriter(cmd.OutOrStdout(), &head), resp.Body, int64(len(none))); err == nil {
 		_, err = io.Copy(cmd.OutOrStdout(), resp.Body)
@@ -253,7 +250,7 @@ func (c *client) copy(cmd *cobra.Command, path string, query url.Values, none st
 // output writes v to standard output: as JSON if --json is set, and otherwise formatted by the function print.
 func output[T any](cmd *cobra.Command, c *client, v T, print func(io.Writer, T)) error {
 	if c.json {
-		return json.NewEncoder(cmd.OutOrStdout()).Encode(v)
+		return json.NewEncoder(api.ControlEscaper{W: cmd.OutOrStdout()}).Encode(v)
 	}
 	var text bytes.Buffer
 	print(&text, v)

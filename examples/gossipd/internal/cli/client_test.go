@@ -25,23 +25,18 @@ func stderrOf(t *testing.T, address, args string) string {
 	return stderr.String()
 }
 
-func TestHeadersOfWrites(t *testing.T) {
+func TestWarningsOfWrites(t *testing.T) {
 	address := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodGet && r.Header.Get(api.HeaderDropIfClosed) != "true" {
-			t.Errorf("%s %s lacks the header %s", r.Method, r.URL, api.HeaderDropIfClosed)
-		}
 		w.Header()[api.HeaderWarning] = []string{"first", "second"}
 		io.WriteString(w, `{"ready":true,"safe":true}`)
 	})
 	for _, args := range []string{
-		"put k v", "put --default k v", "put --repair k v", "delete k", "import", "event t v", "meta --set v", "bar n why", "unbar n",
+		"put k v", "put --default k v", "put --repair k v", "delete k", "delete --all", "import", "event t v",
+		"meta --set v", "bar n why", "unbar n",
 	} {
 		if got, want := stderrOf(t, address, args), "gossipd: warning: first\ngossipd: warning: second\n"; strings.Count(got, want) != 1 {
 			t.Errorf("gossipd %s prints %q, want %q once", args, got, want)
 		}
-	}
-	if got := stderrOf(t, address, "delete --all"); got != "" {
-		t.Errorf("gossipd delete --all prints %q, want only the warnings that follow from the status", got)
 	}
 }
 

@@ -139,7 +139,7 @@ func (c *client) subscribe(ctx context.Context, query url.Values, position strin
 	return resp, err
 }
 
-// handleEvent prints e, or runs the command for it if there is one. If it returns an error, e has not been handled.
+// handleEvent prints e, or runs the command for it if there is one and e is no gap. If it returns an error, e has not been handled.
 func (c *client) handleEvent(cmd *cobra.Command, command string, e api.Event) error {
 	if e.Event == api.Started || e.Event == api.Progress {
 		return nil
@@ -147,18 +147,20 @@ func (c *client) handleEvent(cmd *cobra.Command, command string, e api.Event) er
 	if command == "" {
 		return output(cmd, c, e, printEvent)
 	}
-	sender := e.Node
-	if e.NodeID != 0 {
-		sender = cmp.Or(e.Node, strconv.FormatUint(e.NodeID, 10))
+	if e.Event == api.Gap { // a command such as a deploy must not run for an event that may never have been sent
+		var text strings.Builder
+		printEvent(&text, e)
+		cmd.PrintErr("gossipd: ", text.String())
+		return nil
 	}
-	err := c.shell(cmd, command, e, e.RawBytes, "GOSSIPD_EVENT="+e.Event, "GOSSIPD_TOPIC="+e.Topic,
-		"GOSSIPD_NODE="+keyLine(sender), "GOSSIPD_MISSED="+strconv.FormatUint(e.Missed, 10))
+	sender := nodeLabel(e.NodeID, e.Node)
+	err := c.shell(cmd, command, e, e.RawBytes, "GOSSIPD_EVENT="+e.Event, "GOSSIPD_TOPIC="+e.Topic, "GOSSIPD_NODE="+keyLine(sender))
 	if errors.Is(err, errNotHandled) {
 		return err
 	}
 	if err != nil {
 		cmd.PrintErrf("gossipd: --exec for %s %s from %s, seq %d: %v; it is not retried\n",
-			e.Event, e.Topic, api.Printable(cmp.Or(sender, "any node")), e.Seq, err)
+			e.Event, e.Topic, api.Printable(sender), e.Seq, err)
 	}
 	return nil
 }

@@ -27,7 +27,8 @@ func getCommand(c *client) *cobra.Command {
 		Use:   "get KEY",
 		Short: "Print the value of a key",
 		Long: `Print the value of a key, byte for byte. If the output is a terminal and the value does not end with a
-newline, one is added.
+newline, one is added. The exit status is 3 if the key does not exist, and 1 if this node cannot tell, as before it
+is ready.
 
 A write takes a moment to reach other nodes. To read it there, pass the output of "put --print-revision" or
 "delete --print-revision" as --revision. The command then waits until this node has that change or a later one. It
@@ -86,7 +87,6 @@ printed as a JSON string.`,
 				return err
 			}
 			explainPattern(cmd, prefixOf(args))
-			c.warnIfIncomplete(cmd, "Keys may exist on other nodes")
 			return nil
 		},
 	}
@@ -104,7 +104,11 @@ func (c *client) list(cmd *cobra.Command, query url.Values, keysOnly bool) (isEm
 		})
 		return isEmpty, err
 	case c.json:
-		return c.copy(cmd, "/v1/infos", query, "[]")
+		resp, err := c.call(cmd.Context(), http.MethodGet, "/v1/infos", query, nil)
+		if err != nil {
+			return false, err
+		}
+		return copyBody(cmd, resp, "[]")
 	}
 
 	rows := [][]string{{"KEY", "VALUE", "EXPIRES", "WRITTEN BY"}}
@@ -137,8 +141,8 @@ missing file is an error if the name looks like a path, such as @/etc/cert or @c
 is used literally, with a warning. Put -- before a value that starts with a dash.
 
 Use --default to set default values from scripts. It never replaces a regular value, even one that has not
-reached this node yet. ("gossipd get KEY || gossipd put KEY VALUE" is not safe: on a node that has just started,
-it can overwrite the value on all nodes.) If the key has been deleted, --default fails, and only a plain put
+reached this node yet. ("gossipd get KEY || gossipd put KEY VALUE" is not safe: if get fails for another reason,
+it overwrites the value on all nodes.) If the key has been deleted, --default fails, and only a plain put
 can set the key. The same holds for --tombstone-ttl (one day by default) after the key has expired, and for good
 if the value that expired had replaced a permanent one.
 
@@ -250,8 +254,8 @@ func deleteCommand(c *client) *cobra.Command {
 Reserved keys are never deleted. If --stored or --replicas fails, the deletion is not undone.
 
 If this node does not have KEY, the command fails, but still deletes the key on all nodes, because a write through
-another node may be on its way. --prefix and --all delete only the keys that this node has. They warn if
-it may not have the cluster's data (see "gossipd check --safe").
+another node may be on its way. --prefix and --all delete only the keys that this node has. They fail
+afterward if it may be missing keys (see "gossipd check").
 
 Do not poll with delete alone, which can erase a write on its way. Use "gossipd get KEY && gossipd delete KEY".`,
 		Example: `  gossipd delete color
@@ -283,7 +287,6 @@ Do not poll with delete alone, which can erase a write on its way. Use "gossipd 
 			if result.Deleted == 0 {
 				explainPattern(cmd, prefix)
 			}
-			c.warnIfIncomplete(cmd, "More keys may remain on other nodes")
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), result.Deleted)
 			return err
 		},

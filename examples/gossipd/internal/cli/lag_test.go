@@ -2,7 +2,6 @@ package cli
 
 import (
 	"bytes"
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -38,43 +37,6 @@ func TestLag(t *testing.T) {
 		if !strings.Contains(out, c.out) || (out == "") != (c.out == "") ||
 			!strings.Contains(errorText(err), c.err) || (err == nil) != (c.err == "") {
 			t.Errorf("gossipd %s with status %s = %q, %v, want %q, %q", c.args, c.status, out, err, c.out, c.err)
-		}
-	}
-}
-
-// TestWithheldKeys checks that the commands whose result may be incomplete because of size limits say so, and that
-// their exit status and standard output do not change.
-func TestWithheldKeys(t *testing.T) {
-	const backup = `{"infos":0}` + "\n"
-	for withheld := range 2 {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			switch r.URL.Path {
-			case "/v1/status":
-				fmt.Fprintf(w, `{"ready":true,"safe":true,"withheld":%d}`, withheld)
-			case "/v1/backup":
-				io.WriteString(w, backup)
-			default:
-				respond(http.StatusNotFound, "application/json", `{"error":"no such key: big"}`)(w, r)
-			}
-		}))
-		defer server.Close()
-		for _, c := range []struct {
-			args, out string
-			status    int
-		}{{"export", backup, 0}, {"get big", "", 3}, {"explain big", "", 3}} {
-			var stdout, stderr bytes.Buffer
-			cmd := NewCommand("test")
-			cmd.SetOut(&stdout)
-			cmd.SetErr(&stderr)
-			cmd.SetArgs(append(strings.Fields(c.args), "--api", server.Listener.Addr().String()))
-			err := cmd.ExecuteContext(t.Context())
-			if stdout.String() != c.out || exitStatus(err) != c.status {
-				t.Errorf("gossipd %s = %q, %v, want %q and status %d", c.args, &stdout, err, c.out, c.status)
-			}
-			message := stderr.String() + errorText(err)
-			if got, want := strings.Contains(message, "missing 1 key because"), withheld > 0; got != want {
-				t.Errorf("gossipd %s with %d withheld keys reports %q, want a warning: %v", c.args, withheld, message, want)
-			}
 		}
 	}
 }

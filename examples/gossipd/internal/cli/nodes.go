@@ -83,17 +83,14 @@ func membersCommand(c *client) *cobra.Command {
 
 func checkCommand(c *client) *cobra.Command {
 	var wait, maxLag time.Duration
-	var safe bool
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check whether this node is ready, for probes and rolling restarts",
-		Long: `Check whether this node is ready, which means that it has caught up with the data that the cluster held
-when it joined. If it is not, print the reason and exit with status 1.
+		Long: `Check whether this node is ready, and print "ready". If it is not, print the reason and exit with status 1.
 
-Use --safe for probes and rolling restarts. The check then passes only if the previous node may stop without a
-loss of data. It fails while the node is missing values that exceed --max-value, and never passes merely because
-no other node has answered. For a new cluster whose seeds do not all answer, see "gossipd bootstrap". Both checks
-print "ready" when they pass.
+A node is ready once it has the data that the cluster held when it joined, so that the previous node may stop. It
+answers no reads before that. The check never passes merely because no other node has answered. For a new cluster
+whose seeds do not all answer, see "gossipd bootstrap".
 
 A node stays ready if it falls behind later. With --max-lag, the check also fails if the node has been behind
 its peers for longer than that, or is missing keys because their values exceed --max-value or --max-bytes. A node reports lag
@@ -105,18 +102,12 @@ balancer, because a burst of writes can put all nodes behind at the same time.`,
 			if maxLag < 0 {
 				return errors.New("--max-lag must not be negative")
 			}
-			await := c.ready
-			if safe {
-				await = c.safe
-			}
-			s, err := await(cmd.Context(), wait)
+			s, err := c.ready(cmd.Context(), wait)
 			if err != nil {
 				return err
 			}
 			var problem error
 			switch {
-			case safe && !s.Safe:
-				problem = errors.New("not safe: " + s.SafeReason)
 			case !s.Ready:
 				problem = errors.New("not ready: " + s.Reason)
 			case !cmd.Flags().Changed("max-lag"):
@@ -137,7 +128,7 @@ balancer, because a burst of writes can put all nodes behind at the same time.`,
 			return problem
 		},
 	}
-	cmd.Flags().BoolVar(&safe, "safe", false, "pass only if the previous node may now stop (recommended)")
+	cmd.Flags().Bool("safe", false, "has no effect, because the check always passes only if the previous node may stop")
 	cmd.Flags().Var((*config.Duration)(&wait), "wait", "how long to wait for the node to become ready, such as 30s")
 	cmd.Flags().Var((*config.Duration)(&maxLag), "max-lag",
 		"also fail if the node has been behind for longer than this, such as 1m, or is missing oversized keys; --wait does not apply")
@@ -147,8 +138,8 @@ balancer, because a burst of writes can put all nodes behind at the same time.`,
 func bootstrapCommand(c *client) *cobra.Command {
 	return &cobra.Command{
 		Use: "bootstrap", Short: "Create a cluster although some of its seeds do not answer", Args: args(0, 0),
-		Long: `Declare that the cluster is new, so that this node passes "gossipd check --safe" although some of its seeds
-do not answer. The other nodes then pass the check by joining it. The command does not wait for that, changes
+		Long: `Declare that the cluster is new, so that this node becomes ready although some of its seeds
+do not answer. The other nodes then become ready by joining it. The command does not wait for that, changes
 no data, and has no effect on a node that reaches a running cluster or on later runs of the daemon.
 
 A cluster needs this command only if some address in --seeds is not the advertised address of a running node,
@@ -156,7 +147,7 @@ such as a machine that is not up yet or a load balancer. Run it on one node, whe
 after all of its nodes were down.
 
 "gossipd run --bootstrap" does this at every start, so that no outage needs an operator. Use that only if the
-clients can write the keys again: a node whose network is late then passes the check alone and empty, and a
+clients can write the keys again: a node whose network is late then becomes ready alone and empty, and a
 rolling restart can lose all data.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.do(cmd.Context(), http.MethodPost, "/v1/bootstrap", nil, nil)
@@ -227,10 +218,10 @@ func printJoined(w io.Writer, p api.Peer) {
 func leaveCommand(c *client) *cobra.Command {
 	return &cobra.Command{
 		Use: "leave", Short: "Leave the cluster and stop the daemon", Args: args(0, 0),
-		Long: `Leave the cluster and stop the daemon. The node first hands its writes to a member that stays, and logs a
-warning if none confirms them.
+		Long: `Leave the cluster and stop the daemon. The node first hands its writes to a member that stays, and if they
+may be lost, both the command and the daemon exit with status 1.
 
-The daemon exits with status 0, so systemd does not restart it until the next boot. To remove the node
+Otherwise the daemon exits with status 0, so systemd does not restart it until the next boot. To remove the node
 permanently, also run "systemctl disable gossipd". Kubernetes and Docker may restart the daemon immediately,
 so remove the pod or container instead.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -73,7 +73,7 @@ func TestExecKilledWithWatch(t *testing.T) {
 
 func TestEmptyPositionFile(t *testing.T) {
 	testenv.NeedShell(t)
-	for saved, want := range map[string]string{"": "gap\npublished\n", "\n": "published\n"} {
+	for saved, want := range map[string]string{"": "gap t from any node: may have missed events (untracked)\n", "\n": ""} {
 		file := filepath.Join(t.TempDir(), "position")
 		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {
 			t.Fatal(err)
@@ -83,8 +83,17 @@ func TestEmptyPositionFile(t *testing.T) {
 		if _, err := gossipd(t, "unix:"+file+".none", "", args...); !errors.Is(err, errNoResponse) {
 			t.Fatal(err)
 		}
-		if out, err := gossipd(t, oneEvent(t), "", args...); out != want || errorText(err) != "resumed" {
-			t.Errorf("from the file %q, the command gets %q and the watch returns %v, want %q", saved, out, err, want)
+		var out, log strings.Builder
+		root := NewCommand("test")
+		root.SetArgs(append(args, "--api="+oneEvent(t)))
+		root.SetOut(&out)
+		root.SetErr(&log)
+		err := root.ExecuteContext(t.Context())
+		if out.String() != "published\n" || errorText(err) != "resumed" {
+			t.Errorf("from the file %q, the command gets %q and the watch returns %v, want only the event", saved, &out, err)
+		}
+		if got := log.String(); !strings.Contains(got, want) || strings.Contains(got, "gap") != (want != "") {
+			t.Errorf("from the file %q, the watch prints %q, want the gap %q", saved, got, want)
 		}
 	}
 }

@@ -112,14 +112,10 @@ func printMemberChange(w io.Writer, m api.Member) {
 func printStatus(w io.Writer, s api.Status) {
 	ready := "yes"
 	if !s.Ready {
-		reason, _, _ := strings.Cut(s.Reason, ": ") // drop the details, which the "no link" rows repeat
-		ready = "no: " + reason
+		ready = "no: " + s.Reason
 	}
 	rows := [][]string{{"node", nodeLabel(s.NodeID, s.Name)}, {"cluster", api.Printable(s.Cluster)},
 		{"version", s.Version}, {"ready", ready}}
-	if s.SafeReason != "" && s.SafeReason != s.Reason {
-		rows = append(rows, []string{"safe", "no: " + s.SafeReason})
-	}
 	if v := s.Verdict; v.Text != "" {
 		rows = append(rows, []string{"health", oneLine(v.Level + ": " + v.Text)})
 		if v.Level != "ok" {

@@ -61,24 +61,12 @@ reports what changed in between. A restarted daemon waits for its --restart-dela
 func listRooms[T any](
 	cmd *cobra.Command, c *client, path string, query url.Values, print func(io.Writer, T), isSettled func(T) bool,
 ) error {
-	var reasons []string
-	err := getJSON(cmd.Context(), c, path, query, func(listing T) error {
+	return getJSON(cmd.Context(), c, path, query, func(listing T) error {
 		if !isSettled(listing) {
-			reasons = append(reasons, "the rooms are not settled, because the daemon is still waiting for gateways to return")
+			cmd.PrintErrln("gossipd: users may be missing: the rooms are not settled, because the daemon is still waiting for gateways to return")
 		}
 		return output(cmd, c, listing, print)
 	})
-	if err != nil {
-		return err
-	}
-
-	if s, err := c.ready(cmd.Context(), 0); err == nil && whyIncomplete(s) != "" {
-		reasons = append(reasons, whyIncomplete(s))
-	}
-	for _, why := range reasons {
-		cmd.PrintErrln("gossipd: users may be missing: " + why)
-	}
-	return nil
 }
 
 // watchRooms prints the changes to the rooms that query selects. It returns nil if the user interrupts the command.
@@ -105,7 +93,7 @@ func (c *client) watchRooms(cmd *cobra.Command, query url.Values, reconnect bool
 		}
 		if isConnected {
 			cmd.PrintErrln("gossipd: the watch was interrupted, and will resume when the daemon responds. " +
-				"Users who leave in between are reported once the daemon is safe and its rooms are settled")
+				"Users who leave in between are reported once the daemon is ready and its rooms are settled")
 		}
 		select {
 		case <-ctx.Done():

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,7 +12,6 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,20 +40,20 @@ NUL, so for a key with that character, GOSSIPD_KEY is the JSON string too.
 
 If the daemon stops, or closes the watch because its output is not being read (see --stall-timeout of "gossipd
 run"), watch exits with status 1. With --reconnect or --exec, watch instead reconnects when the daemon is ready,
-and reports whatever changed in between. It reports missing keys as deleted only once the daemon has the cluster's
-data (see "gossipd check --safe"). Keys that expired are reported as deleted.
+and reports whatever changed in between. Keys that expired in between are reported as deleted. A watch of keys begins
+only once the daemon is ready.
 
 --topic watches the events that "gossipd event" sends, instead of keys. Each event is reported once, in its
 sender's order, and a "gap" is reported in place of events that were missed. The watch starts with new events,
 or with --replay with those that the cluster still retains. --position-file records each event after it has been
 printed or its command has exited, and makes the next watch continue from there. The file is refreshed every minute
-while the topic is quiet. With --exec, the command gets GOSSIPD_EVENT (published or gap), GOSSIPD_TOPIC,
-GOSSIPD_NODE (the sender) and GOSSIPD_MISSED (0 if unknown), and the payload on standard input. It also runs for
-gaps, so it must check GOSSIPD_EVENT. If it fails, it is not retried. If sh cannot be started, or is killed together
+while the topic is quiet. With --exec, the command gets GOSSIPD_EVENT (published), GOSSIPD_TOPIC and
+GOSSIPD_NODE (the sender), and the payload on standard input. It does not run for a gap, which is printed to standard
+error instead. If the command fails, it is not retried. If sh cannot be started, or is killed together
 with the watch, the next watch gets the event again. An empty position file yields a gap.`,
 		Example: `  gossipd watch --exec 'printf "%s\n" "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY_LINE" >>changes.log' config:
   gossipd watch --exec '[ "$GOSSIPD_KEY" != motd ] || cat >motd' motd   # the argument is a prefix, so check the key
-  gossipd watch --topic deploy --position-file deploy.position --exec '[ "$GOSSIPD_EVENT" = gap ] || ./deploy.sh'`,
+  gossipd watch --topic deploy --position-file deploy.position --exec ./deploy.sh`,
 		Args: args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch isTopic := cmd.Flags().Changed("topic"); {
@@ -73,7 +71,15 @@ with the watch, the next watch gets the event again. An empty position file yiel
 				if reconnect {
 					return c.resume(cmd, args, print)
 				}
-				return follow(cmd, c, "/v1/watch", url.Values{"prefix": args}, print)
+				for {
+					err := follow(cmd, c, "/v1/watch", url.Values{"prefix": args}, print)
+					if !isNotReady(err) {
+						return err
+					}
+					if !c.awaitData(cmd, err) {
+						return nil
+					}
+				}
 			}
 			return c.resume(cmd, args, func(i api.Info) error {
 				if err := c.exec(cmd, command, i); errors.Is(err, errNotHandled) {
@@ -113,7 +119,7 @@ var errNotHandled = errors.New("--exec has not handled the event")
 func (c *client) shell(cmd *cobra.Command, command string, v any, in []byte, env ...string) error {
 	if c.json {
 		var err error
-		if in, err = json.Marshal(v); err != nil {
+		if in, err = api.Marshal(v); err != nil {
 			return err
 		}
 	}
@@ -149,20 +155,14 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 	query := url.Values{"prefix": prefixes, "mark": {"true"}}
 	for first, resyncing := true, false; ; first = false {
 		ctx, reconnect := context.WithCancel(cmd.Context())
-		var waiting sync.WaitGroup
-		// A missing key was deleted only if the daemon was safe when it took its snapshot. The daemon can restart at
-		// any time, so it is asked both before and after that.
-		wasSafe := resyncing && c.isSafe(ctx)
+		var resync *time.Timer
 		// missing holds the previously reported keys that the daemon has not yet sent on this connection.
 		missing := maps.Clone(values)
 		err := getJSON(ctx, c, "/v1/watch", query, func(i api.Info) error {
 			switch i.Event {
 			case "replayed":
-				if len(missing) > 0 && (!wasSafe || !c.isSafe(ctx)) {
-					waiting.Go(func() {
-						c.awaitResync(ctx, cmd)
-						reconnect()
-					})
+				if len(missing) > 0 && !resyncing {
+					resync = time.AfterFunc(resyncDelay, reconnect)
 					return nil
 				}
 				for _, key := range slices.Sorted(maps.Keys(missing)) {
@@ -191,12 +191,18 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 		})
 		resyncing = ctx.Err() != nil
 		reconnect()
-		waiting.Wait()
+		if resync != nil {
+			resync.Stop()
+		}
 		switch {
 		case cmd.Context().Err() != nil:
 			return nil
 		case resyncing && !errors.Is(err, errNotHandled):
 			continue
+		case isNotReady(err):
+			if !c.awaitData(cmd, err) {
+				return nil
+			}
 		case isFinal(err, first):
 			return err
 		case !c.awaitDaemon(cmd, err):
@@ -205,30 +211,17 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 	}
 }
 
-// isSafe reports whether the daemon responds, and has received the cluster's data.
-func (c *client) isSafe(ctx context.Context) bool {
-	s, err := c.ready(ctx, 0)
-	return err == nil && whyNotSafe(s) == ""
+// isNotReady reports whether the daemon has refused a request because it may be missing keys.
+func isNotReady(err error) bool {
+	refusal, ok := errors.AsType[responseError](err)
+	return ok && strings.HasPrefix(refusal.body.Error, api.MissingKeys)
 }
 
-// awaitResync waits until resyncDelay has passed and the daemon is safe, or until ctx is done. If the daemon is not
-// safe by the end of the delay, it tells the user why.
-func (c *client) awaitResync(ctx context.Context, cmd *cobra.Command) {
-	for delay, isReported := resyncDelay, false; ; delay = time.Second {
-		select {
-		case <-ctx.Done():
-			return
-		case <-time.After(delay):
-		}
-		switch s, err := c.ready(ctx, 0); {
-		case err != nil:
-		case whyNotSafe(s) == "":
-			return
-		case !isReported:
-			isReported = true
-			cmd.PrintErrln("gossipd: some keys are missing, but are not reported as deleted while " + whyNotSafe(s))
-		}
-	}
+// awaitData tells the user that the daemon has refused a watch with err, and waits until it is ready. It returns false if the
+// user interrupts the command first.
+func (c *client) awaitData(cmd *cobra.Command, err error) bool {
+	cmd.PrintErrln("gossipd: the watch is waiting:", err)
+	return c.awaitReady(cmd.Context())
 }
 
 // isFinal reports whether a watch that has ended with err must not reconnect. The argument first says whether it was
@@ -245,10 +238,14 @@ func (c *client) awaitDaemon(cmd *cobra.Command, err error) bool {
 	} else {
 		cmd.PrintErrln("gossipd: the daemon has stopped; the watch will resume when it is ready again")
 	}
-	// Wait until the node has caught up, because until then it may have older values than those already reported.
-	for s := (api.Status{}); !s.Ready; s, _ = c.ready(cmd.Context(), 0) {
+	return c.awaitReady(cmd.Context())
+}
+
+// awaitReady waits until the daemon is ready. It returns false if ctx is done first.
+func (c *client) awaitReady(ctx context.Context) bool {
+	for s := (api.Status{}); !s.Ready; s, _ = c.ready(ctx, 0) {
 		select {
-		case <-cmd.Context().Done():
+		case <-ctx.Done():
 			return false
 		case <-time.After(200 * time.Millisecond):
 		}

@@ -29,7 +29,7 @@ func (s *Settings) ReadFile(flags *pflag.FlagSet) {
 			s.doubts = append(s.doubts, doubtsAbout("--"+f.Name, f.Name, f.Value.String())...)
 		}
 		isFlag := func(name string) bool { return flags.Lookup(name) != nil }
-		s.swallowed = append(s.swallowed, swallowedFlag(f.Name, f.Value.String(), isFlag)...)
+		s.doubts = append(s.doubts, swallowedFlag(f.Name, f.Value.String(), isFlag)...)
 	})
 	if s.file != "" {
 		s.fileErr = s.readConfig(s.file, flags)

@@ -31,8 +31,8 @@ const (
 // A mistake is a setting that is valid, but almost certainly not what the user meant. It is a warning, because
 // the daemon can run with it.
 type mistake struct {
-	doubt
-	stopsWrites bool // no write can succeed, so --strict makes this mistake an error
+	setting, problem string // see doubt
+	stopsWrites      bool   // no write can succeed, so --strict makes this mistake an error
 }
 
 // mistakes returns the mistakes in the limits and timeouts. s.memory must be set.
@@ -40,7 +40,7 @@ func (s *Settings) mistakes() (all []mistake) {
 	// Each setting reports only its first mistake, so the calls below begin with the worst ones.
 	add := func(is, stopsWrites bool, setting, format string, args ...any) {
 		if is && !slices.ContainsFunc(all, func(m mistake) bool { return m.setting == setting }) {
-			all = append(all, mistake{doubt{setting, fmt.Sprintf(format, args...)}, stopsWrites})
+			all = append(all, mistake{setting, fmt.Sprintf(format, args...), stopsWrites})
 		}
 	}
 	for _, f := range []struct {
@@ -83,17 +83,7 @@ func (s *Settings) mistakes() (all []mistake) {
 	add(0 < s.stallTimeout && s.stallTimeout < time.Second, false, "--stall-timeout",
 		"is only %v, so watches may be closed although they are being read: check the unit", s.stallTimeout)
 	add(s.DNSServer.IsValid() && s.DNSServer.Port() == 0, false, "--dns-server", "has port 0: use the server's port, usually 53")
-	return append(all, s.swallowed...)
-}
-
-// swallowedFlag returns a mistake if the value of the named flag looks like another flag. A script with an unset
-// variable produces "--zone --strict", for example, in which the second flag silently has no effect.
-func swallowedFlag(name, value string, isFlag func(name string) bool) []mistake {
-	other, hasDashes := strings.CutPrefix(value, "--")
-	if other, _, _ = strings.Cut(other, "="); !hasDashes || !isFlag(other) {
-		return nil
-	}
-	return []mistake{{doubt: doubt{"--" + name, "has taken the flag --" + other + " as its value: give it a value, or remove it"}}}
+	return all
 }
 
 // Warn logs a warning for each setting that is valid but probably a mistake. It must be called after
@@ -123,7 +113,19 @@ func (s *Settings) Warn(log *slog.Logger) {
 // quotes lists the quotation marks that remain in a value if no shell or parser has removed them.
 const quotes = "'\"`“”„‘’"
 
-// warnAboutNames warns about the names and prefixes that are compared exactly, and that look like a slightly
+// checkPrefixes returns an error if a key prefix of the given flag has kept its quotes, or is really several prefixes. It would
+// match no key, and nothing would show that until the keys are lost.
+func checkPrefixes(flag string, prefixes []string) error {
+	for _, prefix := range prefixes {
+		if strings.ContainsAny(prefix, " ;") || strings.Trim(prefix, quotes) != prefix {
+			return fmt.Errorf("%s has the prefix %.80q, which is quoted or contains a space or semicolon: "+
+				"separate multiple prefixes with commas, or write * for such a character of a key", flag, prefix)
+		}
+	}
+	return nil
+}
+
+// warnAboutNames warns about the names that are compared exactly, and that look like a slightly
 // different one.
 func (s *Settings) warnAboutNames(log *slog.Logger) {
 	for _, n := range [][2]string{{"cluster", s.Cluster}, {"name", s.Name}, {"zone", s.zone}} {
@@ -135,21 +137,6 @@ func (s *Settings) warnAboutNames(log *slog.Logger) {
 		if strings.ContainsFunc(name, isTypographicDash) {
 			log.Warn("name contains a typographic dash instead of a hyphen; if this is a typo, "+
 				"fix it (a cluster name must change on all nodes together)", what, name)
-		}
-	}
-	for _, prefix := range s.keep {
-		switch {
-		case strings.ContainsAny(prefix, " ;"):
-			log.Warn("--keep prefix contains a space or semicolon; separate multiple prefixes with commas",
-				"prefix", prefix)
-		case strings.Trim(prefix, quotes) != prefix:
-			log.Warn("--keep prefix is quoted, but is matched literally", "prefix", prefix)
-		}
-	}
-	for _, prefix := range s.protectDeletions {
-		if strings.ContainsAny(prefix, " ;") || strings.Trim(prefix, quotes) != prefix {
-			log.Warn("--protect-deletions prefix is quoted or contains a space or semicolon; separate multiple prefixes with commas",
-				"prefix", prefix)
 		}
 	}
 	for _, pattern := range s.tlsNames {

@@ -57,14 +57,11 @@ func TestMistakes(t *testing.T) {
 		{flags: "--tombstone-ttl=1s", want: "have just been deleted"},
 		{flags: "--stall-timeout=30ms", want: "--stall-timeout"},
 		{flags: "--dns-server=127.0.0.1:0", want: "port 0"},
-		{flags: "--meta --dial-only", want: "taken the flag --dial-only"},
 		{flags: "--zone=eu-west-1a,", want: "punctuation"},
 		{flags: "--zone=“eu-west-1a”", want: "punctuation"},
 		{flags: "--name=web-", want: "punctuation"},
 		{flags: "--zone=eu–west–1a", want: "typographic dash"},
 		{flags: "--cluster=prod\u2011eu", want: "typographic dash"},
-		{flags: "--store=s --keep='config:'", want: "matched literally"},
-		{flags: "--protect-deletions=a:;b:", want: "separate multiple prefixes with commas"},
 		{flags: "--protect-deletions=user:*:name"},
 		{flags: "--tls-ca=ca.pem --tls-names=a;b", want: "--tls-names"},
 		{flags: "--max-bytes=50 --max-bytes=1048576"},
@@ -81,6 +78,23 @@ func TestMistakes(t *testing.T) {
 		_, err = warningsFor(t, append(flags, "--strict")...)
 		if errors.As(err, new(Error)) != c.isRejected || c.isRejected && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s --strict: error %v, want one: %t", c.flags, err, c.isRejected)
+		}
+	}
+}
+
+// TestDangerousMistakes checks that a mistake with which the node would lose or expose data is an error without --strict.
+func TestDangerousMistakes(t *testing.T) {
+	for _, c := range []struct {
+		flags []string
+		want  string
+	}{
+		{[]string{"--zone", "--store=s"}, "taken the flag --store"},
+		{[]string{"--store=s", "--keep='config:'"}, "is quoted"},
+		{[]string{"--store=s", "--keep=config: user:"}, "separate multiple prefixes with commas"},
+		{[]string{"--protect-deletions=a:;b:"}, "separate multiple prefixes with commas"},
+	} {
+		if _, err := warningsFor(t, c.flags...); !errors.As(err, new(Error)) || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%q: error %v, want %q", c.flags, err, c.want)
 		}
 	}
 }

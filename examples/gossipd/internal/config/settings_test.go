@@ -63,7 +63,6 @@ func TestSuspiciousSettings(t *testing.T) {
 		{cluster: "demo,", want: punctuation},
 		{cluster: `"demo"`, want: punctuation},
 		{cluster: "demo\r", want: punctuation},
-		{cluster: "demo", keep: "config: user:", want: "separate multiple prefixes with commas"},
 		{cluster: "demo", keep: "config:,user:"},
 		{cluster: "demo", listen: "127.0.0.1:7946", seeds: "10.0.0.1:7946", want: address},
 		{cluster: "demo", listen: ":7946", seeds: "10.0.0.1:7946"},

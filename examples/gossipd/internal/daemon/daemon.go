@@ -134,7 +134,7 @@ func (d *Daemon) run(ctx context.Context, apiAddr string, logs io.Writer) (resul
 	d.node.Store(g)
 	srv := &server.Server{
 		Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version, Limits: d.ClientLimits(),
-		Strict: d.Strict, Encryption: d.Encryption(), Meta: d.Meta, RateLimits: d.RateLimits, Proxies: proxies,
+		Encryption: d.Encryption(), Meta: d.Meta, RateLimits: d.RateLimits, Proxies: proxies,
 		Presence: d.Presence(),
 	}
 	// A signal during startup is not an error, so it must not interrupt the read from the store.
@@ -155,7 +155,7 @@ func (d *Daemon) run(ctx context.Context, apiAddr string, logs io.Writer) (resul
 	var background sync.WaitGroup
 	running, ended := context.WithCancel(ctx)
 	background.Go(func() {
-		if err := notifySystemd(running, g, d.NotifySafe); err != nil {
+		if err := announceReady(running, g); err != nil {
 			d.log.Warn("failed to notify systemd that the node is ready", "err", err)
 		}
 	})
@@ -186,32 +186,17 @@ func (d *Daemon) run(ctx context.Context, apiAddr string, logs io.Writer) (resul
 	return err
 }
 
-// notifyTimeout is how long a node without --notify-safe waits to catch up before it notifies systemd anyway.
-const notifyTimeout = 30 * time.Second
-
-// notifySystemd tells systemd that the service is ready as soon as g has caught up or notifyTimeout has elapsed. This
-// makes "systemctl restart" wait for the node, which a rolling restart depends on. If onlyIfSafe is true, it instead
-// waits for [gossip.Gossip.CheckReady], and leaves it to systemd to fail the start after a timeout.
+// announceReady waits until g is ready, during which the node logs what it is waiting for. It then tells systemd, if the
+// process runs under it, so that "systemctl restart" waits for the node, which a rolling restart depends on.
 //
-// It does nothing if the process is not running under systemd. The caller must cancel ctx when the node stops.
-func notifySystemd(ctx context.Context, g *gossip.Gossip, onlyIfSafe bool) error {
+// The caller must cancel ctx when the node stops.
+func announceReady(ctx context.Context, g *gossip.Gossip) error {
+	if g.WaitReady(ctx) != nil || ctx.Err() != nil {
+		return nil // the node has stopped, and Run reports the cause
+	}
 	socket := os.Getenv("NOTIFY_SOCKET")
 	if socket == "" {
 		return nil
-	}
-	var err error
-	if onlyIfSafe {
-		err = g.WaitReady(ctx)
-	} else {
-		waiting, cancel := context.WithTimeout(ctx, notifyTimeout)
-		defer cancel()
-		err = g.WaitCaughtUp(waiting)
-		if waiting.Err() != nil {
-			err = nil
-		}
-	}
-	if err != nil || ctx.Err() != nil {
-		return nil // the node has stopped, and Run reports the cause
 	}
 	conn, err := net.Dial("unixgram", socket)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 // exitTimeout is how long the daemon waits for its disk after a signal, or after its node has stopped. A node stops within
-// about eight seconds, so the process exits within the 30 seconds that its manual promises and that Kubernetes allows.
+// about fifteen seconds, so the process exits within the 30 seconds that its manual promises and that Kubernetes allows.
 const exitTimeout = 20 * time.Second
 
 // An exitWatch holds what [Daemon.boundExit] reports if the daemon does not finish. It is safe for concurrent use.

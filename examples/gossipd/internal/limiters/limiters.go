@@ -113,8 +113,8 @@ func (s *Set) newLimiter(ctx context.Context, name string) (*limiter, iter.Seq[g
 
 // Decide charges a tenant of the named limiter, and adds the headers that describe the result to h.
 //
-// It does not require the node to be ready. A daemon that is cut off still limits its own requests, whereas an error
-// would make a proxy admit or refuse all of them.
+// It does not require the node to be ready. A daemon that is cut off still limits the requests of its proxy, whereas an error
+// would make the proxy admit or refuse all of them.
 func (s *Set) Decide(h http.Header, name, tenant string, cost int) (ratelimit.Result, error) {
 	l := s.byName[name]
 	if l == nil {

@@ -1,7 +1,6 @@
 package limiters
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,8 +11,13 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 )
 
+// ErrMalformed reports that the key of a tenant's limit does not hold a rate.
+var ErrMalformed = errors.New("has no effect")
+
 // CheckLimit returns an error if an entry appears to be meant as a tenant's limit, but will not have that effect. Keys that
 // neither name a limiter nor hold a rate may be a client's own data, and so may all keys on a daemon without limiters.
+//
+// The error wraps ErrMalformed if the key names one of the limiters, and the value is not a rate.
 func (s *Set) CheckLimit(key string, value []byte) error {
 	kind, rest, _ := strings.Cut(key, ":")
 	word := strings.Trim(kind, " \ufeff")
@@ -25,8 +29,10 @@ func (s *Set) CheckLimit(key string, value []byte) error {
 	_, err := api.ParseRate(string(value[:min(len(value), 1<<10)])) // no rate is nearly that long
 
 	switch {
+	case isDeclared && kind == "limit" && err != nil:
+		return fmt.Errorf("the limit in %.128q %w: %v", key, ErrMalformed, err)
 	case isDeclared && kind == "limit":
-		err = cmp.Or(err, s.checkTenant(tenant))
+		err = s.checkTenant(tenant)
 	case err != nil:
 		return nil
 	default:

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/presence"
 )
@@ -49,7 +48,7 @@ const UserUnit = 256
 const rosterName = "room"
 
 // ErrLeaving reports that the daemon has begun to stop.
-var ErrLeaving = errors.New(api.ReasonLeaving + ": try again when it has restarted, or on another node")
+var ErrLeaving = errors.New("the node is leaving" + ": try again when it has restarted, or on another node")
 
 func (o Options) withDefaults() Options {
 	return Options{
@@ -79,7 +78,7 @@ type Service struct {
 	ctx     context.Context // done once serving is, or the node begins to leave
 	cancel  context.CancelFunc
 
-	// settled is closed once the node has been safe, and the roster has then run for the restart delay. A new roster does
+	// settled is closed once the node has been ready, and the roster has then run for the restart delay. A new roster does
 	// not know the users whose daemon is restarting, which may be this one. By that time they have returned, or the
 	// older rosters report that they have left.
 	settled chan struct{}

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 func withoutSeeds(s *Server) { s.Config.Resolvers = nil }
@@ -58,13 +58,14 @@ func TestBackupWhileDraining(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, nil)
 		a, b := startDaemon(t, network, "a", withoutSeeds), startDaemon(t, network, "b", nil)
 		network.Silence(b.Config.Transport.Addr()) // so that the handover takes time
+		a.isCutOff = true
 		a.want("PUT /v1/info?key=k", "v", http.StatusOK, "")
 		var leaving sync.WaitGroup
 		defer leaving.Wait()
 		leaving.Go(func() { _ = a.shutDown() })
 		settle()
 
-		a.want("GET /v1/status", "", http.StatusOK, `"safe_reason":"`+api.ReasonLeaving+`"`)
+		a.want("GET /v1/status", "", http.StatusOK, `"safe_reason":"`+reasonLeaving+`"`)
 		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":1}`)
 	})
 }
@@ -82,19 +83,65 @@ func TestUndeleteBesideOversizedValue(t *testing.T) {
 		b.want("PUT /v1/backup?undelete=true", backupOf("old", -time.Hour), http.StatusServiceUnavailable, "--max-value")
 		c := startDaemon(t, network, "c", func(s *Server) { s.Config.Limits.Value = 1024 })
 		time.Sleep(10 * time.Second)
-		c.want("GET /v1/backup", "", http.StatusServiceUnavailable, "--max-value") // it is not safe, and has no key
+		c.want("GET /v1/backup", "", http.StatusServiceUnavailable, "--max-value") // it is not ready
 		b.want("PUT /v1/backup", backupOf("old", -time.Hour), http.StatusOK, "")
 		settle()
 		a.want("GET /v1/info?key=k", "", http.StatusOK, current)
+	})
+}
 
-		resp, err := b.send(t.Context(), "GET /v1/backup", "")
-		if err != nil {
-			t.Fatal(err)
+// reads lists the requests whose response depends on the cluster's data.
+var reads = []string{
+	"GET /v1/info?key=k", "GET /v1/explain?key=k", "GET /v1/infos", "GET /v1/keys", "GET /v1/backup", "GET /v1/rooms",
+	"GET /v1/room?room=r", "GET /infos.json", "DELETE /v1/info?key=other", "DELETE /v1/infos?prefix=other",
+}
+
+// TestNoAnswerWithoutTheData starts two daemons that catch up from each other, while the one with the data is unreachable.
+func TestNoAnswerWithoutTheData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		holder := startDaemon(t, network, "holder", withoutSeeds)
+		holder.want("PUT /v1/info?key=k", "blocked", http.StatusOK, "")
+		network.Partition([]transport.Addr{holder.Config.Transport.Addr()})
+		launchDaemon(t, network, "b", nil)
+		c := startDaemon(t, network, "c", nil)
+
+		c.want("PUT /v1/info?key=own", "v", http.StatusOK, "")
+		for _, request := range append([]string{
+			"GET /v1/info?key=own", "GET /v1/watch?mark=true", "GET /info.json?key=k", "GET /v1/meta?node=holder",
+			"POST /v1/allow?limiter=api&tenant=ann", "DELETE /v1/bar?node=7", "PUT /v1/backup?undelete=true",
+		}, reads...) {
+			c.want(request, "", http.StatusServiceUnavailable, "gossipd bootstrap")
 		}
-		defer resp.Body.Close()
-		if got := resp.Header.Get(api.HeaderWarning); resp.StatusCode != http.StatusOK || !strings.Contains(got, "--max-value") {
-			t.Errorf("GET /v1/backup: status %d and the warning %q, want 200 and the limit", resp.StatusCode, got)
+		c.want("GET /ready", "", http.StatusServiceUnavailable, "")
+		c.want("GET /v1/status", "", http.StatusOK, `"ready":false`)
+		c.want("GET /?key=k", "", http.StatusOK, "may be missing entries")
+
+		network.Heal()
+		c.want("GET /v1/status?wait=1m", "", http.StatusOK, `"ready":true`)
+		c.want("GET /v1/info?key=k", "", http.StatusOK, "blocked")
+	})
+}
+
+// TestNoAnswerAboutKeysBeyondALimit writes a value that is too large for a daemon that is already ready.
+func TestNoAnswerAboutKeysBeyondALimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		a := startDaemon(t, network, "a", withoutSeeds)
+		b := startDaemon(t, network, "b", func(s *Server) { s.Config.Limits.Value = 1024 })
+		a.want("PUT /v1/info?key=small", "v", http.StatusOK, "")
+		a.want("PUT /v1/info?key=k", strings.Repeat("x", 2048), http.StatusOK, "")
+		time.Sleep(10 * time.Second)
+		for _, request := range reads {
+			b.want(request, "", http.StatusServiceUnavailable, "--max-value")
 		}
+		b.want("GET /ready", "", http.StatusOK, "")
+		b.want("GET /v1/info?key=small", "", http.StatusOK, "")
+
+		a.want("DELETE /v1/info?key=k", "", http.StatusOK, "")
+		time.Sleep(10 * time.Second)
+		b.want("GET /v1/info?key=k", "", http.StatusNotFound, "")
+		b.want("GET /v1/backup", "", http.StatusOK, `{"infos":1}`)
 	})
 }
 
@@ -109,7 +156,7 @@ func TestBackupOfKeysWithReservedPrefix(t *testing.T) {
 		}
 		a.want("PUT /v1/bar?node=7", "stolen", http.StatusOK, "")
 		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":3}`)
-		a.want("PUT /v1/backup", `{"key":"node:8:load","text":"v"}`, http.StatusOK, `"written":1`)
+		a.want("PUT /v1/backup", `{"key":"node:8:load","text":"v"}`+"\n"+`{"infos":1}`, http.StatusOK, `"written":1`)
 		a.want("PUT /v1/backup", `{"key":"node:8","text":"v"}`, http.StatusBadRequest, "reserved")
 	})
 }

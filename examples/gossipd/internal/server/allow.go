@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -38,14 +37,8 @@ func (s *Server) allow(w http.ResponseWriter, r *http.Request) {
 	writeJSON(w, d, "\n") // fails only if the client disconnected
 }
 
-// parseCost returns the cost of a request to [api.AllowPath]. It rejects repeated parameters even without --strict, because
-// they are a sign that the caller has not escaped a name that its own client chose.
+// parseCost returns the cost of a request to [api.AllowPath].
 func parseCost(query url.Values) (int, error) {
-	for _, name := range []string{"limiter", "tenant", "cost"} {
-		if len(query[name]) > 1 {
-			return 0, errors.New("repeated parameter " + name + ": specify it only once, and escape & as %26")
-		}
-	}
 	if !query.Has("cost") {
 		return 1, nil
 	}

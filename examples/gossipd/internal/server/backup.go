@@ -41,21 +41,18 @@ const (
 // entries lets an import detect a truncated backup. The backup omits system keys, and also announced ones, because
 // a restored copy would show a user as online who has no connection.
 //
-// If the node may not have the cluster's data, export fails. The command "gossipd export" still gets the keys that the
-// node has, because they may be all that is left. Its response is cut off after the trailer, which tells the command that
-// keys may be missing.
+// If the node may be missing keys, export fails. The command "gossipd export" still gets the keys that the node has, because
+// they may be all that is left. That response has the reason as a warning, and is cut off before the trailer, so that no
+// import takes it for a whole backup.
 func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	prefix := r.FormValue("prefix")
 	if reserved(prefix) {
 		writeError(w, r, errReserved.Error(), http.StatusBadRequest)
 		return
 	}
-	unsafe := s.requireData(r.Context())
-	if unsafe == nil {
-		unsafe = s.requireKeysOrSafe(prefix)
-	}
-	if isCommand := r.UserAgent() == api.UserAgent; unsafe != nil && !isCommand {
-		writeError(w, r, unsafe.Error(), statusCode(unsafe))
+	incomplete := cmp.Or(s.requireAllKeys(r.Context()), s.requireNoLag())
+	if isCommand := r.UserAgent() == api.UserAgent; incomplete != nil && !isCommand {
+		respondError(w, r, incomplete)
 		return
 	}
 	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
@@ -64,6 +61,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	}
 
 	w.Header().Set("Content-Type", "application/x-ndjson")
+	warn(r.Context(), incomplete)
 	out := api.ASCIIWriter{W: w}
 	n := 0
 	for key, i := range s.Node.Infos(prefix) {
@@ -79,27 +77,19 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 		}
 		n++
 	}
-	api.WriteLine(w, backupLine{Infos: &n})
-
-	if unsafe != nil {
+	if incomplete != nil {
 		_ = http.NewResponseController(w).Flush() // fails only if the client disconnected
 		panic(http.ErrAbortHandler)
 	}
+	api.WriteLine(w, backupLine{Infos: &n})
 }
 
-// requireKeysOrSafe returns an error that wraps errNotSafe if the node is not safe and a backup of prefix would be empty. A
-// node that exceeds its limits gives only that as its reason, although it may also have reached no node that has the data.
-func (s *Server) requireKeysOrSafe(prefix string) error {
-	why := notSafe(s.Node, true)
-	if why == "" || s.wasSafe.Load() {
+// requireNoLag returns an error that wraps errMissingKeys if the node has been missing writes of its peers for several seconds.
+func (s *Server) requireNoLag() error {
+	if s.Node.Status().Lag.Since.IsZero() {
 		return nil
 	}
-	for key, info := range s.Node.Infos(prefix) {
-		if isBackedUp(key, info) {
-			return nil
-		}
-	}
-	return fmt.Errorf("%w: %s", errNotSafe, why)
+	return fmt.Errorf(`%w, because it is behind its peers: see "gossipd status"`, errMissingKeys)
 }
 
 func isBackedUp(key string, info gossip.Info) bool {
@@ -139,18 +129,19 @@ func writeBackupLine(w io.Writer, line backupLine, value []byte) error {
 }
 
 // restore imports the backup in the request body, limited to the keys that match the prefix parameter. It skips
-// invalid lines, imports the rest, and then returns an error that lists the invalid lines.
+// invalid lines, imports the rest, and then returns an error that lists the invalid lines. A backup without a trailer is
+// an error too.
 func (s *Server) restore(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	prefix, overwrite, undelete := query.Get("prefix"), query.Get("overwrite") == "true", query.Get("undelete") == "true"
 	// With undelete, missing keys are rewritten with the current time. A node without all of the data would do that
 	// for keys that it has not received, and would overwrite their newer values, as only overwrite may.
 	if undelete && overwrite {
-		if err := s.requireCaughtUp(); err != nil {
+		if err := s.requireData(r.Context()); err != nil {
 			return nil, err
 		}
 	} else if undelete {
-		if err := cmp.Or(s.requireData(r.Context()), s.requireRoom()); err != nil {
+		if err := s.requireAllKeys(r.Context()); err != nil {
 			return nil, fmt.Errorf("nothing was imported, because --undelete could replace newer values: %w. "+
 				"An import without --undelete is always safe, and also restores lost keys", err)
 		}
@@ -228,8 +219,10 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		bad = append(bad, fmt.Errorf("line %d: %w", number, readErr))
 	case truncated && infos+invalid == 0:
 		bad = append(bad, errors.New("nothing to import: provide a file written by \"gossipd export\""))
+	case truncated:
+		bad = append(bad, fmt.Errorf(`the backup is truncated, because it does not end with a trailer: `+
+			`if you wrote or selected these lines yourself, add the line {"infos":%d}`, infos))
 	}
-	done.NoEnd = truncated
 	if done.Future > 0 {
 		slog.Warn("imported entries that are dated in the future; check the backup and this node's clock",
 			"count", done.Future)
@@ -243,8 +236,8 @@ func (s *Server) restore(r *http.Request) (any, error) {
 
 // awaitCatchUp waits for a node that is joining, because the tombstones that it is about to receive would remove the imported keys.
 func (s *Server) awaitCatchUp(ctx context.Context) {
-	for range repairTimeout / api.SafeDelay {
-		wait, cancel := context.WithTimeout(ctx, api.SafeDelay)
+	for range repairTimeout / readyGrace {
+		wait, cancel := context.WithTimeout(ctx, readyGrace)
 		err := s.Node.WaitCaughtUp(wait)
 		cancel()
 		if st := s.Node.Status(); err == nil || st.Partitioned || st.Incomplete {

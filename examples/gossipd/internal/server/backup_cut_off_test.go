@@ -1,11 +1,8 @@
 package server
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -14,10 +11,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
-	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -32,31 +27,16 @@ func oldLines(n int, text string, at time.Time) string {
 	for i := range n {
 		fmt.Fprintf(&b, `{"key":"flag:%d","text":%q,"written":%q}`+"\n", i, text, at.Format(time.RFC3339))
 	}
+	fmt.Fprintf(&b, `{"infos":%d}`, n)
 	return b.String()
 }
 
 // startCutOff starts a daemon that cannot reach its seeds.
 func startCutOff(t *testing.T, network *gossiptest.Network) *Server {
-	s := &Server{Config: gossip.Config{ClusterID: "demo", Name: "n", Transport: network.Listen("n"), Seed: 1,
-		Resolvers: []resolver.Resolver{network.Resolver()}, Logger: slog.New(slog.DiscardHandler)}}
-	network.Partition([]transport.Addr{s.Config.Transport.Addr()})
-	var err error
-	if s.Node, err = gossip.New(s.Config); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.Describe(t.Context(), "n", "127.0.0.1:8000"); err != nil {
-		t.Fatal(err)
-	}
-	if s.Members, err = members.New(s.Node, nil); err != nil {
-		t.Fatal(err)
-	}
-	d := &daemon{Server: s, t: t, conns: make(chan net.Conn), closed: make(chan struct{})}
-	ctx, cancel := context.WithCancel(context.Background())
-	done := make(chan struct{})
-	go func() { _ = s.Serve(ctx, d); close(done) }()
-	t.Cleanup(func() { cancel(); <-done })
+	d := launchDaemon(t, network, "n", func(s *Server) { network.Partition([]transport.Addr{s.Config.Transport.Addr()}) })
+	d.isCutOff = true
 	time.Sleep(time.Minute)
-	return s
+	return d.Server
 }
 
 func TestImportWhileSeedsAreDown(t *testing.T) {
@@ -102,24 +82,7 @@ func TestImportJustAfterStart(t *testing.T) {
 		}
 		time.Sleep(11 * time.Minute)
 
-		s := &Server{Config: gossip.Config{ClusterID: "demo", Name: "n", Transport: network.Listen("n"), Seed: 1,
-			Resolvers: []resolver.Resolver{network.Resolver()}, Logger: slog.New(slog.DiscardHandler)}}
-		configure(s)
-		var err error
-		if s.Node, err = gossip.New(s.Config); err != nil {
-			t.Fatal(err)
-		}
-		if err := s.Describe(t.Context(), "n", "127.0.0.1:8000"); err != nil {
-			t.Fatal(err)
-		}
-		if s.Members, err = members.New(s.Node, nil); err != nil {
-			t.Fatal(err)
-		}
-		d := &daemon{Server: s, t: t, conns: make(chan net.Conn), closed: make(chan struct{})}
-		ctx, cancel := context.WithCancel(context.Background())
-		done := make(chan struct{})
-		go func() { _ = s.Serve(ctx, d); close(done) }()
-		t.Cleanup(func() { cancel(); <-done })
+		s := launchDaemon(t, network, "n", configure).Server
 		time.Sleep(10 * time.Millisecond)
 
 		out := importText(s, oldLines(1, "on", written))

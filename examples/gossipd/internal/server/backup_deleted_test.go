@@ -44,7 +44,7 @@ func TestImportWithoutTombstone(t *testing.T) {
 					b = startDaemon(t, network, "b2", configure)
 				}
 				time.Sleep(11 * time.Minute)
-				backup := fmt.Sprintf(`{"key":"flag:0","text":"on","written":%q}`+"\n", written.Format(time.RFC3339))
+				backup := fmt.Sprintf(`{"key":"flag:0","text":"on","written":%q}`+"\n"+`{"infos":1}`, written.Format(time.RFC3339))
 				w := httptest.NewRecorder()
 				a.handler().ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/backup", strings.NewReader(backup)))
 				time.Sleep(time.Minute)

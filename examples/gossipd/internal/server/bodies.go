@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/base64"
-	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -147,7 +146,7 @@ func writeJSON(w io.Writer, v any, end string) error {
 		takeValue(&entry.RawBytes)
 		v = entry
 	}
-	text, err := json.Marshal(v)
+	text, err := api.Marshal(v)
 	if err != nil {
 		return err
 	}
@@ -180,7 +179,7 @@ func writeText(w io.Writer, value []byte) error {
 		for n < len(value) && !utf8.RuneStart(value[n]) {
 			n--
 		}
-		quoted, _ := json.Marshal(string(value[:n])) // cannot fail for a string
+		quoted, _ := api.Marshal(string(value[:n])) // cannot fail for a string
 		_, err = w.Write(quoted[1 : len(quoted)-1])
 		value = value[n:]
 	}

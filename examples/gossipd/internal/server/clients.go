@@ -132,7 +132,7 @@ type client struct {
 	cancel context.CancelFunc
 
 	query      url.Values // set by checkParams, so that a decision need not parse it again
-	mustBeOpen net.Conn   // the connection of a change with [api.HeaderDropIfClosed], and otherwise nil
+	mustBeOpen net.Conn   // the connection of a change, and nil for a read; see dropAbandoned
 
 	blockedSince atomic.Pointer[time.Time] // start of the read or write in progress; nil if there is none
 	holds        atomic.Pointer[budget]    // the budget of the current reservation; nil if there is none

@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -97,7 +96,7 @@ func withoutBodies(h http.Handler) http.Handler {
 // refusalResponse returns the HTTP response to a connection beyond the limit.
 func refusalResponse(limit int, remedy string) string {
 	text := fmt.Sprintf("%s: all %d are in use: end some requests, or %s", api.TooManyConnections, limit, remedy)
-	body, _ := json.Marshal(api.Failure{Error: text}) // cannot fail for strings
+	body, _ := api.Marshal(api.Failure{Error: text}) // cannot fail for strings
 	return fmt.Sprintf("HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: %d\r\n"+
 		"Cache-Control: no-store\r\nConnection: close\r\n\r\n%s\n", len(body)+1, body)
 }

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
@@ -25,11 +26,24 @@ type daemon struct {
 	stop   func() // stops the daemon as SIGTERM does, and waits for that
 	conns  chan net.Conn
 	closed chan struct{}
+
+	isCutOff bool // the test stops the daemon while it cannot reach its peers, so it may report lost writes
 }
 
 // startDaemon starts a daemon that joins the others on network, and waits until it has caught up. If configure is not
 // nil, it may change the server's settings, including its Config.
 func startDaemon(t *testing.T, network *gossiptest.Network, name string, configure func(*Server)) *daemon {
+	t.Helper()
+	d := launchDaemon(t, network, name, configure)
+	if err := d.Node.WaitCaughtUp(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	settle()
+	return d
+}
+
+// launchDaemon is like startDaemon, but does not wait.
+func launchDaemon(t *testing.T, network *gossiptest.Network, name string, configure func(*Server)) *daemon {
 	t.Helper()
 	s := &Server{Config: gossip.Config{ClusterID: "demo", Name: name, Transport: network.Listen(name), Seed: 1,
 		Resolvers: []resolver.Resolver{network.Resolver()}, Logger: slog.New(slog.DiscardHandler)}}
@@ -50,16 +64,12 @@ func startDaemon(t *testing.T, network *gossiptest.Network, name string, configu
 	ctx, cancel := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
 	serving.Go(func() {
-		if err := s.Serve(ctx, d); err != nil {
+		if err := s.Serve(ctx, d); err != nil && !(d.isCutOff && errors.Is(err, errUnconfirmed)) {
 			t.Errorf("Serve = %v, want nil", err)
 		}
 	})
 	d.stop = func() { cancel(); serving.Wait() }
 	t.Cleanup(d.stop)
-	if err := s.Node.WaitCaughtUp(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	settle()
 	return d
 }
 

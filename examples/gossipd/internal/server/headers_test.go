@@ -31,12 +31,14 @@ func TestWritersAreWarned(t *testing.T) {
 		d := startWithLimiter(t)
 		for _, route := range []string{"info", "default", "repair", "hold"} {
 			request := "PUT /v1/" + route + "?key=limit:api:" + route
-			d.wantHeader(request+"%c3%a4", "0/1h", 200, api.HeaderWarning, `\u00e4" has no effect`)
+			d.want(request, "0/1h", 400, "nothing was written")
+			d.want(strings.Replace(request, "PUT /v1/"+route, "GET /v1/info", 1), "", 404, "")
+			d.wantHeader(request+"%c3%a4*", "1/h", 200, api.HeaderWarning, `\u00e4*" has no effect`)
 			d.wantHeader(request, "1/h", 200, api.HeaderWarning, "")
 		}
 		const line = `{"key":"limit:api:ann","text":"many"}` + "\n"
-		d.wantHeader("PUT /v1/backup", line, 200, api.HeaderWarning, "limit:api:ann")
-		d.wantHeader("PUT /v1/backup", strings.Repeat(line, 20), 200, api.HeaderWarning, "omitted")
+		d.wantHeader("PUT /v1/backup", line+`{"infos":1}`, 200, api.HeaderWarning, "limit:api:ann")
+		d.wantHeader("PUT /v1/backup", strings.Repeat(line, 20)+`{"infos":20}`, 200, api.HeaderWarning, "omitted")
 		d.wantHeader("POST /", "key=limit:api:bob&value=<b>", 303, api.HeaderWarning, "no effect")
 		settle()
 		d.want("GET /?key=limit:api:bob", "", 200, "has no effect: invalid rate &#34;&lt;b&gt;")

@@ -35,11 +35,13 @@ func (s *Server) hold(w http.ResponseWriter, r *http.Request) {
 	ctx, c := r.Context(), clientOf(r)
 	key := r.URL.Query().Get("key") // FormValue would consume a body that curl has labeled as a form
 	h, err := s.readHolder(r, key)
+	if err == nil {
+		err = s.checkLimit(ctx, key, h.value)
+	}
 	if err != nil {
 		respondError(w, r, err)
 		return
 	}
-	warn(ctx, s.limiters.CheckLimit(key, h.value))
 	k, err := s.holds.enter(s.Node, key, s.clients.limits.Holds)
 	if err != nil {
 		respondError(w, r, err)

@@ -3,6 +3,7 @@ package server
 import (
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestLag checks that a stalled node reports its lag and stays ready.
+// TestLag checks that a stalled node reports its lag and stays ready, but makes no backup.
 func TestLag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := gossiptest.NewNetwork(nil, nil)
@@ -53,8 +54,13 @@ func TestLag(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, want := shown.(api.Status), api.Lag{Seconds: 10, Writes: 12, Peer: "2", Stalled: true}
-		if got.Lag != want || !got.Ready || notReady(g) != "" {
-			t.Errorf("Lag = %#v, Ready = %v, notReady = %q, want %#v and a ready node", got.Lag, got.Ready, notReady(g), want)
+		if got.Lag != want || !got.Ready || notReady(g, true) != "" {
+			t.Errorf("Lag = %#v, Ready = %v, notReady = %q, want %#v and a ready node", got.Lag, got.Ready, notReady(g, true), want)
+		}
+		w := httptest.NewRecorder()
+		s.handler().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://localhost/v1/backup", nil))
+		if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "behind its peers") {
+			t.Errorf("GET /v1/backup: status %d, %s, want 503 and the lag", w.Code, w.Body)
 		}
 	})
 }

@@ -189,7 +189,7 @@ func TestGoProgramSharesLimits(t *testing.T) {
 		defer g.Start(t.Context())()
 		handler := ratelimit.Handler(limiter, ratelimit.ByAddress, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 		a.want("PUT /v1/info?key=limit:api:2001:db8::/64", "4/1h", 200, "")
-		a.want("PUT /v1/info?key=limit:api:192.0.2.2", "4/1ms", 200, "")
+		a.putDirectly("limit:api:192.0.2.2", "4/1ms")
 		time.Sleep(5 * time.Second)
 
 		for address, want := range map[string]int{"192.0.2.1": 10, "192.0.2.2": 10, "2001:db8::7": 4} {
@@ -277,7 +277,7 @@ func TestMalformedLimit(t *testing.T) {
 		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withLimiter)
 		tenant := url.QueryEscape("<b>a:\nb")
 		set := func(value string, limit, malformed int) {
-			d.want("PUT /v1/info?key=limit:api:"+tenant, value, 200, "")
+			d.putDirectly("limit:api:<b>a:\nb", value)
 			settle()
 			d.want(allowAPI+tenant+"&cost=0", "", 200, fmt.Sprintf(`"limit":%d,`, limit))
 			d.want("GET /metrics", "", 200, fmt.Sprintf("\ngossipd_ratelimit_malformed_limits{limiter=\"api\"} %d\n", malformed))
@@ -372,4 +372,12 @@ func TestLimitsThroughRestarts(t *testing.T) {
 			t.Errorf("a draining daemon responds with %v, want status 429", got)
 		}
 	})
+}
+
+// putDirectly writes a key as a Go program in the cluster would, without the checks of the API.
+func (d *daemon) putDirectly(key, value string) {
+	d.t.Helper()
+	if err := d.Node.Put(d.t.Context(), key, []byte(value), nil); err != nil {
+		d.t.Fatal(err)
+	}
 }

@@ -22,9 +22,9 @@ import (
 // MemberRetention is how long a node stays on the member list after it has left the cluster.
 const MemberRetention = time.Hour
 
-// leaveTimeout is how long a stopping node waits for its peers to confirm its departure. It is short because
-// responsive peers confirm quickly, and one hung peer should not delay the shutdown.
-const leaveTimeout = 2 * time.Second
+// leaveTimeout is how long a stopping node searches for a member that confirms its last writes. A hung peer does not delay a
+// node whose writes another member has confirmed.
+const leaveTimeout = 8 * time.Second
 
 var (
 	errNoNode   = errors.New("no node specified: provide its name or ID")
@@ -74,7 +74,7 @@ func (s *Server) unbar(r *http.Request) (any, error) {
 	if err := s.Node.Unbar(id); err != nil || wasBarred {
 		return struct{}{}, withAdvice(err)
 	}
-	return nil, cmp.Or(s.requireCaughtUp(), errNotBarred)
+	return nil, cmp.Or(s.requireData(r.Context()), errNotBarred)
 }
 
 func (s *Server) barred(id gossip.NodeID) bool {
@@ -135,13 +135,13 @@ func (s *Server) status(r *http.Request) (any, error) {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), d)
 		defer cancel()
-		s.Node.WaitCaughtUp(ctx) // the error is not needed, because the status reports the outcome
+		_ = s.Node.WaitReady(ctx) // the error is not needed, because the status reports the outcome
 	}
 	st := s.Node.Status()
 	shown := api.Status{
 		NodeID: uint64(st.NodeID), NodeIDStr: uint64(st.NodeID), Name: s.Node.NodeName(st.NodeID),
 		Cluster: st.ClusterID, Version: s.Version, Zone: st.Zone, DialOnly: s.Config.DialOnly, Encryption: s.Encryption,
-		Ready: st.CaughtUp, Partitioned: st.Partitioned, Links: []string{}, Failures: []string{},
+		Partitioned: st.Partitioned, Links: []string{}, Failures: []string{},
 		Lag: api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld, Holds: s.holds.count(),
 	}
 	shown.Usage = s.usage(st)
@@ -177,19 +177,9 @@ func (s *Server) status(r *http.Request) (any, error) {
 	if st.StoreError != nil {
 		shown.StoreError = advice.Translate(st.StoreError.Error())
 	}
-	switch {
-	case st.CaughtUp:
-	case st.Incarnation == 0:
-		shown.Reason = reasonStarting
-	case st.Incomplete:
-		shown.Reason = reasonNoRoom
-	case len(shown.Failures) > 0:
-		shown.Reason = "cannot reach any other node: " + strings.Join(shown.Failures, "; ")
-	default:
-		shown.Reason = reasonBehind
-	}
-	shown.SafeReason = notSafe(s.Node, true)
-	shown.Safe = shown.SafeReason == ""
+	shown.Reason = notReady(s.Node, true)
+	shown.Ready = shown.Reason == ""
+	shown.Safe, shown.SafeReason = shown.Ready, shown.Reason
 	return shown, nil
 }
 
@@ -223,8 +213,7 @@ func (s *Server) leave(r *http.Request) (any, error) {
 	// ctx is already canceled, so Shutdown closes the listener without waiting for this request to finish.
 	_ = r.Context().Value(http.ServerContextKey).(*http.Server).Shutdown(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("this node is stopping, but other nodes may list it as failed: %w: "+
-			"run \"gossipd forget\" on one of them", err)
+		return nil, fmt.Errorf("this node is stopping, but %w", err)
 	}
 	return struct{}{}, nil
 }

@@ -77,10 +77,6 @@ var errMetaNotStored = errors.New("the metadata was published but is not on disk
 
 // setMeta replaces this node's metadata with the body of r, and persists it if the node has a store.
 func (s *Server) setMeta(r *http.Request) (any, error) {
-	// Do not merely warn about this parameter, because the client means another node than the one that would change.
-	if r.URL.Query().Has("node") {
-		return nil, errors.New("a node can set only its own metadata: omit the parameter node")
-	}
 	limit := MaxMeta(s.Config.Limits.Value)
 	meta, err := s.readBody(r, limit, func(size any) error { return MetaSizeError(size, limit) })
 	if err != nil {
@@ -124,9 +120,9 @@ func (s *Server) meta(r *http.Request) (any, error) {
 		return toMeta(m), nil
 	}
 	if id == s.Node.GetNodeID() {
-		return nil, errNotReady
+		return nil, fmt.Errorf("%w: %s", errMissingKeys, cmp.Or(notReady(s.Node, true), reasonStarting))
 	}
-	return nil, cmp.Or(s.requireCaughtUp(), errNoMember)
+	return nil, cmp.Or(s.requireData(r.Context()), errNoMember)
 }
 
 func toMeta(m members.Member) api.Meta {

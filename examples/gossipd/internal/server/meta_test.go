@@ -30,7 +30,7 @@ func TestMeta(t *testing.T) {
 			b.want("GET /v1/members", "", http.StatusOK, tt.member)
 		}
 		a.want("PUT /v1/meta", strings.Repeat("y", 4097), http.StatusRequestEntityTooLarge, "the limit is 4096")
-		a.want("PUT /v1/meta?node=b", "y", http.StatusBadRequest, "only its own")
+		a.want("PUT /v1/meta?node=b", "y", http.StatusBadRequest, "unknown parameter")
 		a.want("GET /v1/meta?node=", "", http.StatusBadRequest, "no node specified")
 		a.want("GET /v1/meta?node=c", "", http.StatusBadRequest, "no member")
 		a.want("GET /v1/meta", "", http.StatusOK, `{"text":"xxx`)

@@ -54,22 +54,21 @@ func (s *Server) addMonitoring(mux *http.ServeMux) {
 	registry.MustRegister(metrics.New(s.Node, &metrics.Options{Members: s.Members, TLS: s.TLS}), build, holds,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	registry.MustRegister(s.limiters.Collectors()...)
-	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
+	mux.Handle("GET /metrics", checkParams(promhttp.HandlerFor(registry, promhttp.HandlerOpts{})))
 }
 
 // addHealth registers the /live, /ready and /safe probes with mux. The probes may be exposed to the network, so their
 // responses must not reveal anything about other nodes.
 func addHealth(mux *http.ServeMux, g *gossip.Gossip) {
-	for path, problem := range map[string]func(*gossip.Gossip) string{
-		"/live": notLive, "/ready": notReady, "/safe": func(g *gossip.Gossip) string { return notSafe(g, false) },
-	} {
-		mux.HandleFunc("GET "+path, func(w http.ResponseWriter, _ *http.Request) {
+	readiness := func(g *gossip.Gossip) string { return notReady(g, false) }
+	for path, problem := range map[string]func(*gossip.Gossip) string{"/live": notLive, "/ready": readiness, "/safe": readiness} {
+		mux.Handle("GET "+path, checkParams(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			if why := problem(g); why != "" {
 				http.Error(w, why, http.StatusServiceUnavailable)
 				return
 			}
 			fmt.Fprintln(w, "ok")
-		})
+		})))
 	}
 }
 

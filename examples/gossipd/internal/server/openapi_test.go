@@ -93,15 +93,14 @@ func inspectSources(t *testing.T, visit func(ast.Node), dirs ...string) {
 	}
 }
 
-// startWithLimiter starts a strict daemon with the limiter "api", which admits one request.
+// startWithLimiter starts a daemon with the limiter "api", which admits one request.
 func startWithLimiter(t *testing.T) *daemon {
 	return startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) {
-		s.Strict = true
 		s.RateLimits.Rates = map[string]api.Rate{"api": {Limit: 1, Period: time.Hour}}
 	})
 }
 
-// TestOpenAPIRoutes tries every method on every path that the description or the source code mentions. A strict daemon
+// TestOpenAPIRoutes tries every method on every path that the description or the source code mentions. The daemon
 // answers an unknown parameter with the list of those that the route accepts, and does nothing else.
 func TestOpenAPIRoutes(t *testing.T) {
 	spec := readOpenAPI(t)
@@ -151,9 +150,6 @@ func compareParameters(t *testing.T, spec, operation object, refusal string) {
 	var described []string
 	for _, item := range operation.list("parameters") {
 		p := spec.resolve(item.(map[string]any))
-		if p["in"] == "header" {
-			continue
-		}
 		name := fmt.Sprint(p["name"])
 		described = append(described, name)
 		if (p.at("schema")["type"] == "boolean") != isBoolean(name) {

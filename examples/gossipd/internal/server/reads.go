@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"iter"
@@ -74,17 +75,30 @@ func (s *Server) reserveSnapshot(r *http.Request, perKey int) error {
 	})
 }
 
+// lookUp returns the entry that the key parameter names. The error wraps [gossip.ErrNotFound] only if the node has all keys.
+func (s *Server) lookUp(r *http.Request) (e gossip.Explanation, err error) {
+	if err := s.requireData(r.Context()); err != nil {
+		return e, err
+	}
+	if err := s.reserveValue(r, r.FormValue("key")); err != nil {
+		return e, err
+	}
+	if e, err = s.Node.Explain(r.FormValue("key")); err != nil {
+		return e, cmp.Or(s.requireAllKeys(r.Context()), err)
+	}
+	return e, nil
+}
+
 func (s *Server) get(r *http.Request) (any, error) {
 	revision, err := s.awaitRevision(r)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.reserveValue(r, r.FormValue("key")); err != nil {
-		return nil, err
-	}
-	e, err := s.Node.Explain(r.FormValue("key"))
-	if err != nil {
+	e, err := s.lookUp(r)
+	if errors.Is(err, gossip.ErrNotFound) {
 		return nil, revisedError{err, revision}
+	} else if err != nil {
+		return nil, err
 	}
 	i := s.toInfo(e.Key, e.Info)
 	i.Revision = revision
@@ -149,10 +163,7 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 }
 
 func (s *Server) explain(r *http.Request) (any, error) {
-	if err := s.reserveValue(r, r.FormValue("key")); err != nil {
-		return nil, err
-	}
-	e, err := s.Node.Explain(r.FormValue("key"))
+	e, err := s.lookUp(r)
 	if err != nil {
 		return nil, err
 	}

@@ -18,8 +18,7 @@ const repairTimeout = 45 * time.Second
 var errNotRepaired = errors.New("check \"gossipd status\" on the members, and repeat the repair, if necessary with a longer --timeout")
 
 // repair sets a key and gives it the current time, even if its timestamp is in the future; see
-// [gossip.WriteOptions.Repair]. It has a route of its own, because an unknown parameter of put is only a warning, so a
-// misspelled one would report a plain write as a success.
+// [gossip.WriteOptions.Repair].
 func (s *Server) repair(r *http.Request, key string, want acks) error {
 	query := r.URL.Query()
 	ttl, err := api.DurationParam(query, "ttl")
@@ -34,7 +33,9 @@ func (s *Server) repair(r *http.Request, key string, want acks) error {
 	if err != nil {
 		return err
 	}
-	warn(r.Context(), s.limiters.CheckLimit(key, value))
+	if err := s.checkLimit(r.Context(), key, value); err != nil {
+		return err
+	}
 	timeout = max(minTimeout, cmp.Or(want.timeout, timeout, repairTimeout))
 	// A client that disconnects must not leave the key deleted. Put still returns when the node stops.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), timeout)

@@ -13,7 +13,7 @@ import (
 
 // backupOf returns a line of a backup for the key "k", written at the given offset from now.
 func backupOf(value string, offset time.Duration) string {
-	return fmt.Sprintf(`{"key":"k","text":%q,"written":%q}`, value, time.Now().Add(offset).Format(time.RFC3339Nano))
+	return fmt.Sprintf(`{"key":"k","text":%q,"written":%q}`+"\n"+`{"infos":1}`, value, time.Now().Add(offset).Format(time.RFC3339Nano))
 }
 
 // withFutureKey runs test on two daemons whose key "k" has a timestamp in the future.
@@ -64,6 +64,6 @@ func TestImportBlocked(t *testing.T) {
 		a.want("DELETE /v1/info?key=k", "", http.StatusOK, "")
 		a.want("PUT /v1/backup", backupOf("v", 0), http.StatusOK, `"newer":0,"deleted":1,"expired":0,"blocked":1`)
 		a.want("PUT /v1/repair?key=k", "repaired", http.StatusOK, "")
-		a.want("PUT /v1/backup", backupOf("v", -time.Hour), http.StatusOK, `"newer":1,"deleted":0,"expired":0,"no_end"`)
+		a.want("PUT /v1/backup", backupOf("v", -time.Hour), http.StatusOK, `"newer":1,"deleted":0,"expired":0}`)
 	})
 }

@@ -85,6 +85,7 @@ func TestImportRestoresOldDeletions(t *testing.T) {
 		}
 		settle()
 		network.Partition([]transport.Addr{lost.Config.Transport.Addr()})
+		fmt.Fprintf(&backup, `{"infos":%d}`, old+1)
 		w := httptest.NewRecorder()
 		d.handler().ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/backup", strings.NewReader(backup.String())))
 		var done api.Imported

@@ -229,20 +229,17 @@ func TestHealth(t *testing.T) {
 	want("/ready", http.StatusServiceUnavailable, "the node is starting")
 	want("/safe", http.StatusServiceUnavailable, "the node is starting")
 	stop := g.Start(t.Context())
-	if err := g.WaitCaughtUp(t.Context()); err != nil {
+	if err := g.WaitReady(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	want("/live", http.StatusOK, "ok")
 	want("/ready", http.StatusOK, "ok")
-	if err := g.WaitReady(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	want("/safe", http.StatusOK, "ok")
 	if err := g.SetDraining(true); err != nil {
 		t.Fatal(err)
 	}
-	want("/ready", http.StatusOK, "ok")
-	want("/safe", http.StatusServiceUnavailable, "the node is catching up, waiting for its seeds or draining")
+	want("/ready", http.StatusServiceUnavailable, reasonWaiting)
+	want("/safe", http.StatusServiceUnavailable, reasonWaiting)
 	if _, err := g.Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}

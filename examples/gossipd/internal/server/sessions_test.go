@@ -284,8 +284,8 @@ func TestDrainingDaemonEndsItsSessions(t *testing.T) {
 	})
 }
 
-// TestUnsafeDaemonDoesNotSettle has a daemon that cannot hold the value of one user.
-func TestUnsafeDaemonDoesNotSettle(t *testing.T) {
+// TestUnreadyDaemonDoesNotSettle has a daemon that cannot hold the value of one user.
+func TestUnreadyDaemonDoesNotSettle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, nil)
 		a := startDaemon(t, network, "a", withoutSeeds)
@@ -293,7 +293,7 @@ func TestUnsafeDaemonDoesNotSettle(t *testing.T) {
 		b := startDaemon(t, network, "b", func(s *Server) { s.Config.Limits.Value = 1024 })
 		b.startSession(`{"enter": {"r": {"bob": ""}}}`)
 		b.startRoomWatch("r").after(2*pastRestart, "joined r bob")
-		b.want("GET /v1/rooms", "", http.StatusOK, `"settled":false`)
+		b.want("GET /v1/rooms", "", http.StatusServiceUnavailable, "--max-value")
 	})
 }
 

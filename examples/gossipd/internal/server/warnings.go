@@ -2,12 +2,15 @@ package server
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"html"
 	"io"
 	"net/http"
 	"strings"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
 )
 
 // maxWarnings is the number of warnings that a response lists. Clients and proxies limit the size of the headers.
@@ -27,6 +30,17 @@ func warn(ctx context.Context, err error) {
 	case n == maxWarnings:
 		c.Header().Add(api.HeaderWarning, "further warnings were omitted")
 	}
+}
+
+// checkLimit returns an error if the entry is a tenant's limit that is not a rate. If the entry only looks like a mistake, it
+// adds a warning to the response.
+func (s *Server) checkLimit(ctx context.Context, key string, value []byte) error {
+	err := s.limiters.CheckLimit(key, value)
+	if errors.Is(err, limiters.ErrMalformed) {
+		return fmt.Errorf("nothing was written, because %w", err)
+	}
+	warn(ctx, err)
+	return nil
 }
 
 // limitWarningSection returns a section of the status page if the page shows a limit that has no effect, as it does after

@@ -102,7 +102,7 @@ func (s *Server) await(ctx context.Context, want acks, write func(context.Contex
 
 // write returns the handler of a request that changes a single key.
 func (s *Server) write(change func(r *http.Request, key string, want acks) error) http.Handler {
-	return despiteClose(jsonHandler(func(r *http.Request) (any, error) {
+	return jsonHandler(func(r *http.Request) (any, error) {
 		query := r.URL.Query()
 		want, err := s.parseAcks(query, query.Get("key"))
 		if err != nil {
@@ -110,7 +110,7 @@ func (s *Server) write(change func(r *http.Request, key string, want acks) error
 		}
 		err = change(r, query.Get("key"), want)
 		return s.withRevision(r.Context(), query.Get("key"), want.Written, err)
-	}))
+	})
 }
 
 // persists reports whether the node has a store, and key matches any --keep prefixes, in which "*" stands for any text.
@@ -140,7 +140,9 @@ func (s *Server) put(r *http.Request, key string, want acks) error {
 	if err != nil {
 		return err
 	}
-	warn(r.Context(), s.limiters.CheckLimit(key, value))
+	if err := s.checkLimit(r.Context(), key, value); err != nil {
+		return err
+	}
 	return s.await(r.Context(), want, func(ctx context.Context, opts *gossip.WriteOptions) error {
 		opts.TTL = ttl
 		return s.Node.Put(ctx, key, value, opts)
@@ -167,7 +169,9 @@ func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 		if value, err = s.readValue(r); err != nil {
 			return err
 		}
-		warn(r.Context(), s.limiters.CheckLimit(key, value))
+		if err := s.checkLimit(r.Context(), key, value); err != nil {
+			return err
+		}
 	}
 	err = s.await(r.Context(), want, func(ctx context.Context, opts *gossip.WriteOptions) error {
 		opts.Version = api.DefaultVersion
@@ -232,9 +236,10 @@ func (s *Server) delete(r *http.Request, key string, want acks) error {
 		return s.remove(r.Context(), key, want)
 	}
 
-	// The request fails in any case if the node has not caught up. It does not wait then, because a node that cannot
+	// The request fails in any case if the node may be missing keys. It does not wait then, because a node that cannot
 	// write to its store never starts.
-	behind := s.requireCaughtUp()
+	behind := s.requireAllKeys(r.Context())
+	_, missing = s.Node.GetInfo(key) // the key may have arrived during that check
 	var err error
 	if behind != nil {
 		err = withAdvice(s.Node.Delete(r.Context(), key, &gossip.WriteOptions{NoWait: true}))
@@ -269,7 +274,7 @@ const deleteBatch = 1024
 // not acknowledged, deleteAll deletes the remaining keys without waiting and then returns the error.
 //
 // A tombstone names one key, so deleteAll cannot delete a key that has not arrived. It therefore fails, after it has
-// deleted the keys that it found, if the node has not caught up. See also warnIfUnsafe.
+// deleted the keys that it found, if the node may be missing keys.
 func (s *Server) deleteAll(r *http.Request) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
 	prefix := query.Get("prefix")
@@ -280,6 +285,8 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	// The check precedes the snapshot, which would not have the keys that arrive while the deletions make room for them.
+	incomplete := s.requireAllKeys(ctx)
 	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
 		return nil, err
 	}
@@ -305,9 +312,8 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 			}
 		}
 	}
-	// The check follows the deletions, because they are what lets a full node catch up.
-	if err := s.requireCaughtUp(); err != nil {
-		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), err)
+	if incomplete != nil {
+		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), incomplete)
 	}
 	if len(keys) == 0 && want.Written != (api.Written{}) {
 		// The client may be retrying deletions that were never confirmed. The disk and the peers acknowledge a
