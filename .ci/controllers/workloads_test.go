@@ -57,7 +57,7 @@ var service = &workload{
 
 var gossipd = &workload{
 	name: "gossipd", manifest: "examples/gossipd/kubernetes.yaml", object: "statefulset/gossipd", image: "gossipd", choice: "--bootstrap",
-	reasonPort: ":9946", reasonPath: "/safe", reason: "waiting for its seeds", hasStore: true,
+	reasonPort: ":9946", reasonPath: "/ready", reason: "waiting for its seeds", hasStore: true,
 	write: func(c *cluster, to pod, n int) error {
 		_, err := fetch(controlAPI(c, to), "PUT", fmt.Sprint("http://localhost/v1/info?stored=10s&key=config:", n), "value")
 		return err

@@ -4,14 +4,15 @@
 x-node: &node
   image: gossipd
   pull_policy: never # service "one" builds the image
-  command: "run --strict --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --shared-keys /run/secrets/shared.key"
+  command: "run --cluster demo --listen :7946 --seeds gossip:7946 --store /data/store --shared-keys /run/secrets/shared.key"
   secrets: [shared.key]
   networks:
     default:
       aliases: [gossip] # one DNS name that resolves to all nodes
   healthcheck:
-    test: [CMD, /gossipd, check, --safe]
+    test: [CMD, /gossipd, check]
     interval: 5s
+  stop_grace_period: 30s # a node may need that long to hand over and store its last writes
   restart: unless-stopped
 
 services: # --name defaults to the host name

@@ -1,8 +1,6 @@
 # Sample settings for "gossipd run --config gossipd.yaml". Each key is the name of a flag; see "gossipd run --help".
 # Flags on the command line override this file.
 
-strict: true              # reject empty settings, unexpanded variables and unknown API parameters
-
 cluster: demo
 name: web-1               # must be unique and stable across restarts; defaults to the host name
 listen: 10.0.0.1:7946     # must be reachable from the other nodes
@@ -11,7 +9,7 @@ listen: 10.0.0.1:7946     # must be reachable from the other nodes
 # dial-only: true         # for a node that the others cannot reach, as behind NAT
 
 # Where to find other nodes. All nodes can share one list, even if it includes their own address.
-# A new cluster passes "gossipd check --safe" once each of these addresses is the "listen" or "advertise" address of
+# A new cluster becomes ready once each of these addresses is the "listen" or "advertise" address of
 # a running node. If that will not happen, run "gossipd bootstrap" on one node.
 seeds:
   - 10.0.0.1:7946

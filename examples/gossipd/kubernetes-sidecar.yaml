@@ -43,7 +43,6 @@ spec:
           restartPolicy: Always # makes this a sidecar, which runs alongside the service and stops after it
           args: # --name defaults to the host name, which is the pod name; the alerts recognize replaced pods by it
             - run
-            - --strict # rejects empty and unexpanded settings
             - --cluster=demo
             - --listen=:7946
             - --seeds=gossipd:7946
@@ -53,7 +52,7 @@ spec:
           volumeMounts:
             - {name: keys, mountPath: /keys, readOnly: true}
           startupProbe: # delays the service until the node has all of the data
-            httpGet: {path: /safe, port: 9946}
+            httpGet: {path: /ready, port: 9946}
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 86400 # a day, because a restart does not help a node that waits for its peers

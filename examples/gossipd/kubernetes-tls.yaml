@@ -106,7 +106,6 @@ spec:
           image: gossipd
           args: # --name defaults to the host name, such as gossipd-0
             - run
-            - --strict # rejects empty and unexpanded settings
             - --cluster=demo
             - --listen=:7946
             - --seeds=gossipd:7946
@@ -120,9 +119,9 @@ spec:
             # - --allow-plaintext # only while encryption is being turned on or off, because anyone can then join
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
           # An update stops the next pod only once this one has all of the data. The probe keeps passing during a
-          # partition. If it never passes, run: kubectl exec POD -- /gossipd check --safe
+          # partition. If it never passes, run: kubectl exec POD -- /gossipd check
           readinessProbe:
-            httpGet: {path: /safe, port: metrics}
+            httpGet: {path: /ready, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 5
           livenessProbe: # keeps passing while the node waits for its peers

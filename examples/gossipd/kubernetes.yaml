@@ -3,7 +3,7 @@
 #   kubectl create secret generic gossipd-keys --from-literal=shared.key="$(openssl rand -base64 32)"
 # Then run: kubectl apply -f kubernetes.yaml && kubectl exec gossipd-0 -- /gossipd members
 # Programs in other pods access the cluster through their own node; see kubernetes-sidecar.yaml.
-# If the pods span availability zones, add --zone as shown under "Zones" in README.md.
+# If the pods span availability zones, add --zone as shown under "Zones" in docs/operations.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -65,7 +65,6 @@ spec:
           image: gossipd
           args: # --name defaults to the host name, such as gossipd-0
             - run
-            - --strict # rejects empty and unexpanded settings
             - --cluster=demo
             - --listen=:7946
             - --seeds=gossipd:7946
@@ -76,9 +75,9 @@ spec:
             # - --allow-plaintext # only while encryption is being turned on or off, because anyone can then join
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
           # An update stops the next pod only once this one has all of the data. The probe keeps passing during a
-          # partition. If it never passes, run: kubectl exec POD -- /gossipd check --safe
+          # partition. If it never passes, run: kubectl exec POD -- /gossipd check
           readinessProbe:
-            httpGet: {path: /safe, port: metrics}
+            httpGet: {path: /ready, port: metrics}
             periodSeconds: 2
             timeoutSeconds: 5
           livenessProbe: # keeps passing while the node waits for its peers

@@ -53,7 +53,7 @@ func TestKubernetes(t *testing.T) {
 				{"port for metrics of the pods", text(container, "ports.1.containerPort"), metrics},
 				{"name of the port for metrics", text(container, "ports.1.name"), "metrics"},
 				{"port of the readiness probe", text(container, "readinessProbe.httpGet.port"), "metrics"},
-				{"path of the readiness probe", text(container, "readinessProbe.httpGet.path"), "/safe"},
+				{"path of the readiness probe", text(container, "readinessProbe.httpGet.path"), "/ready"},
 				{"port of the liveness probe", text(container, "livenessProbe.httpGet.port"), "metrics"},
 				{"directory of the volume", text(container, "volumeMounts.0.mountPath"), "/data"},
 				{"directory of the control API", text(container, "volumeMounts.1.mountPath"), "/tmp"},
@@ -78,7 +78,7 @@ func TestKubernetes(t *testing.T) {
 					p.args[n] = here.Replace(arg)
 				}
 			}
-			formCluster(t, nodes, "gossipd", "check", "--safe")
+			formCluster(t, nodes, "gossipd", "check")
 			for _, host := range hosts {
 				for _, probe := range []string{"readinessProbe", "livenessProbe"} {
 					resp, err := httpGet("http://" + host + ":" + metrics + text(container, probe+".httpGet.path"))
@@ -96,7 +96,7 @@ func TestKubernetes(t *testing.T) {
 }
 
 // TestKubernetesFullRestart stops all pods of kubernetes.yaml, and starts them with their volumes at new addresses.
-// They must become safe without "gossipd bootstrap", although their stores list peers that no longer exist.
+// They must become ready without "gossipd bootstrap", although their stores list peers that no longer exist.
 func TestKubernetesFullRestart(t *testing.T) {
 	skipIfShort(t)
 	moved := []string{"127.0.0.5", "127.0.0.6", "127.0.0.7"}
@@ -114,7 +114,7 @@ func TestKubernetesFullRestart(t *testing.T) {
 	}
 	args := append(words(set, "spec.template.spec.containers.0.args"), "--metrics=127.0.0.1:0")
 	nodes := runManifest(t, port, map[string][]string{"gossipd": hosts[:]}, []string{"a", "b", "c"}, args)
-	formCluster(t, nodes, "gossipd", "check", "--safe")
+	formCluster(t, nodes, "gossipd", "check")
 	nodes[0].want("", "put", "--stored", "config:size", "large")
 	for _, p := range nodes {
 		p.stop(os.Kill)
@@ -125,7 +125,7 @@ func TestKubernetesFullRestart(t *testing.T) {
 		p.start()
 	}
 	for _, p := range nodes {
-		p.want("ready", "check", "--safe", "--wait=1m")
+		p.want("ready", "check", "--wait=1m")
 		p.want("large", "get", "config:size")
 	}
 }
@@ -228,7 +228,7 @@ func TestKubernetesSidecar(t *testing.T) {
 	for i, p := range nodes {
 		p.args = append(p.args, "--metrics="+hosts[i]+":"+metrics)
 	}
-	formCluster(t, nodes, "gossipd", "check", "--safe")
+	formCluster(t, nodes, "gossipd", "check")
 	resp, err := httpGet("http://" + hosts[0] + ":" + text(sidecar, "startupProbe.httpGet.port") + text(sidecar, "startupProbe.httpGet.path"))
 	if err != nil {
 		t.Fatal(err)
@@ -281,9 +281,6 @@ func TestCompose(t *testing.T) {
 	}
 	nodes := runManifest(t, port, records, names, strings.Fields(text(service, "command")))
 	probe := words(service, "healthcheck.test")[1:]
-	if !slices.Contains(probe, "--safe") {
-		t.Errorf("the health check is %q, want --safe in it", probe)
-	}
 	formCluster(t, nodes, probe...)
 }
 

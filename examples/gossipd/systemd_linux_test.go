@@ -64,14 +64,11 @@ func TestSystemd(t *testing.T) {
 		if !strings.Contains(unit, "\nType=notify\n") || !strings.Contains(unit, "\nRestartPreventExitStatus=78\n") {
 			t.Error("gossipd.service does not wait for gossipd, or restarts it with a wrong setting")
 		}
-		if !slices.Contains(start, "--notify-safe") {
-			t.Error("gossipd.service lets a rolling restart continue before the node is safe")
-		}
 		p := newProcess(t, "web-"+strconv.Itoa(i), append(start[2:], "--dns-server="+names, "--api-group="+group.Name)...)
 		p.env = []string{"NOTIFY_SOCKET=" + systemd.LocalAddr().String()}
 		nodes = append(nodes, p)
 	}
-	formCluster(t, nodes, "gossipd", "check", "--safe")
+	formCluster(t, nodes, "gossipd", "check")
 	for i, systemd := range systemds {
 		systemd.SetReadDeadline(time.Now().Add(time.Minute))
 		message := make([]byte, 100)

@@ -146,7 +146,7 @@ func TestSampleConfigFile(t *testing.T) {
 	all := strings.NewReplacer("# tls", "tls", "# keep", "keep", "# -", "-").Replace(string(sample)) // uncomment the optional settings
 	const want = "cluster=demo keep=config: listen=10.0.0.1:7946 name=web-1 " +
 		"seeds=10.0.0.1:7946,gossip.example:7946,srv=_gossip._tcp.example,file=/etc/gossipd.seeds shared-keys=/etc/gossipd/shared.key " +
-		"store=/var/lib/gossipd strict=true " +
+		"store=/var/lib/gossipd " +
 		"tls-ca=/etc/gossipd/ca.pem tls-cert=/etc/gossipd/node.pem tls-key=/etc/gossipd/node.key"
 	if got, err := read(t, all); got != want || err != nil {
 		t.Errorf("sample sets %q, %v, want %q", got, err, want)
