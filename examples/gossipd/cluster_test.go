@@ -121,7 +121,7 @@ func TestBar(t *testing.T) {
 	}
 	c.start()
 	c.want("ready", "check", "--wait=30s")
-	c.want("", "bar", "c", "sold")
+	c.fails("bar c sold", "ban it on another node")
 }
 
 // TestMetricsPort checks that the --metrics address serves the metrics but not the control API or the status page.

@@ -53,6 +53,32 @@ func TestDoesNotStartUnprotected(t *testing.T) {
 	}
 }
 
+// TestWaitsForStoppedSeed restarts a daemon while the only one that has the latest write is stopped. Neither the refused
+// connection nor the daemon's own store shows that it has the data.
+func TestWaitsForStoppedSeed(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	for name, flags := range map[string][]string{"without a store": nil, "with an outdated store": {"--store=" + t.TempDir()}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			addrs := freeAddrs(t)
+			a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+addrs[0], "--store="+t.TempDir())
+			b := newProcess(t, "b", append(flags, "--cluster=test", "--name=b", "--listen="+addrs[1], "--seeds="+addrs[0])...)
+			formCluster(t, []*process{a, b}, "gossipd", "check")
+			b.stop(syscall.SIGTERM)
+			a.want("", "put", "blocked:mallory", "yes", "--stored")
+			a.stop(syscall.SIGTERM)
+
+			b.start()
+			b.fails("check --wait=10s", "not ready", addrs[0])
+			b.fails("get blocked:mallory", "may be missing keys")
+			a.start()
+			b.want("ready", "check", "--wait=1m")
+			b.want("yes", "get", "blocked:mallory")
+		})
+	}
+}
+
 // TestExitStatusReportsLostWrites stops a daemon whose peer hangs. It must fail unless another peer has confirmed the write.
 func TestExitStatusReportsLostWrites(t *testing.T) {
 	skipIfShort(t)
@@ -106,6 +132,8 @@ func TestBackupCommandKeepsTheGoodBackup(t *testing.T) {
 	a.want("", "put", "small", "1")
 	a.want("", "put", "large", strings.Repeat("x", 20<<10))
 	b.wantFailure("raise --max-value", "check", "--max-lag=1h")
+	b.fails("get large", "raise --max-value")
+	b.fails("explain large", "raise --max-value")
 
 	dir := t.TempDir()
 	for _, p := range []*process{a, b} {

@@ -520,7 +520,7 @@ paths:
   /v1/bar:
     put:
       operationId: bar
-      summary: Ban a node, with the reason in the body
+      summary: Ban another node, with the reason in the body
       parameters:
         - $ref: "#/components/parameters/node"
       requestBody:

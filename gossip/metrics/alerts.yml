@@ -117,7 +117,7 @@ groups:
           summary: "{{ $labels.instance }} is running, but does not pass its readiness check"
           description: >-
             The node has reached no ready node, is missing oversized entries, or is draining, so a rollout cannot
-            proceed. Do not stop other nodes. Its status page and "gossipd check --safe" give the reason. If the
+            proceed. Do not stop other nodes. Its status page and "gossipd check" give the reason. If the
             cluster is new or all of its nodes were down, start the missing seeds or bootstrap one node.
 
       - alert: GrapevineStalled

@@ -24,7 +24,8 @@ func barCommand(c *client) *cobra.Command {
 	return &cobra.Command{
 		Use:   "bar NODE REASON",
 		Short: "Ban a node from the cluster, by name or ID",
-		Long: `Ban a node from the cluster, by name or ID, for example because its machine was stolen.
+		Long: `Ban a node from the cluster, by name or ID, for example because its machine was stolen. Run the command on
+another node.
 
 The banned daemon logs REASON and exits. Other nodes reject it until you run "gossipd unbar NODE". The ban
 survives a restart of the whole cluster if the nodes have a --store. "gossipd list barred:" shows the IDs of
@@ -35,19 +36,13 @@ banned nodes and the reasons.`,
 			if err != nil {
 				return err
 			}
-			err = getJSON(cmd.Context(), c, "/v1/members", nil, func(all []api.Member) error {
+			return getJSON(cmd.Context(), c, "/v1/members", nil, func(all []api.Member) error {
 				if !slices.ContainsFunc(all, func(m api.Member) bool { return m.Name == args[0] || strconv.FormatUint(m.NodeID, 10) == args[0] }) {
 					cmd.PrintErrf("%s is now banned, but is not a current member. "+
 						"If you meant another node, see \"gossipd members\"\n", api.Printable(args[0]))
 				}
 				return nil
 			})
-			if errors.Is(err, errNoResponse) || errors.Is(err, errStopped) {
-				cmd.PrintErrln("The daemon has stopped because it was the banned node. " +
-					"It may not have sent the ban to its peers, so repeat this command on another node")
-				return nil
-			}
-			return err
 		},
 	}
 }
@@ -108,8 +103,8 @@ balancer, because a burst of writes can put all nodes behind at the same time.`,
 			}
 			var problem error
 			switch {
-			case !s.Ready:
-				problem = errors.New("not ready: " + s.Reason)
+			case !s.Safe:
+				problem = errors.New("not ready: " + s.SafeReason)
 			case !cmd.Flags().Changed("max-lag"):
 			case s.Lag.Seconds > maxLag.Seconds():
 				problem = fmt.Errorf("behind by %v", s.Lag)

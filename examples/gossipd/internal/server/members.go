@@ -28,6 +28,7 @@ const leaveTimeout = 8 * time.Second
 
 var (
 	errNoNode   = errors.New("no node specified: provide its name or ID")
+	errOwnBan   = errors.New("a node cannot ban itself, because it would stop before it has sent the ban: ban it on another node")
 	errNoMember = errors.New("no member has this name or ID: see \"gossipd members\"")
 )
 
@@ -45,14 +46,14 @@ func (s *Server) bar(r *http.Request) (any, error) {
 	}
 
 	id, status := s.nodeID(node), s.Node.Status()
+	if id == status.NodeID {
+		return nil, errOwnBan
+	}
 	if err := s.Node.Bar(id, string(why)); err != nil || status.Incarnation == 0 {
 		return struct{}{}, withAdvice(err) // Sync would wait for a node that has not started
 	}
 	// Bar only queues the ban, and a node that has exhausted even its reserve then drops it.
-	switch err = s.Node.Sync(r.Context()); {
-	case id == status.NodeID && errors.Is(err, gossip.ErrStopped) && s.barred(id):
-		err = nil // the ban has stopped this node
-	case err == nil && !s.barred(id):
+	if err = s.Node.Sync(r.Context()); err == nil && !s.barred(id) {
 		err = fmt.Errorf("%w: the node has reached Limits.Infos; delete entries or raise the limit", gossip.ErrLimit)
 	}
 	return struct{}{}, withAdvice(err)

@@ -15,6 +15,10 @@ import (
 
 // The daemon is ready when its node passes [gossip.Gossip.CheckReady]. Until then it answers no read, because a client
 // would take a key that has not arrived for one that does not exist.
+//
+// The daemon does not excuse the seeds that grapevine.Start excuses without Config.WaitReady. A seed on this machine that is
+// stopped may have the data in its store, and a restored store may be outdated or hold only the keys of --keep. In both
+// cases the daemon would answer "no such key", and a rolling restart would go on to stop the nodes that have the key.
 
 // These reasons reveal nothing about other nodes, so probes may respond with them.
 const (
