@@ -157,14 +157,14 @@ func TestWrongCertificateIsLogged(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	certify(t, dir, "node.test")
-	for serverName, warns := range map[string]bool{"": true, "node.test": false} {
-		p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--tls-server-name="+serverName,
-			"--tls-ca="+dir+"/ca.pem", "--tls-cert="+dir+"/node.pem", "--tls-key="+dir+"/node.key")
+	for warns, flags := range map[bool][]string{true: nil, false: {"--tls-server-name=node.test"}} {
+		p := newProcess(t, "a", append(flags, "--cluster=test", "--name=a", "--listen=127.0.0.1:0",
+			"--tls-ca="+dir+"/ca.pem", "--tls-cert="+dir+"/node.pem", "--tls-key="+dir+"/node.key")...)
 		p.start()
 		p.want("ready", "check", "--wait=1m")
 		p.stop(syscall.SIGTERM)
 		if log := p.logs.text.String(); strings.Contains(log, "other nodes would reject this node") != warns {
-			t.Errorf("with --tls-server-name=%s, the log is %s, want a warning: %t", serverName, log, warns)
+			t.Errorf("with %q, the log is %s, want a warning: %t", flags, log, warns)
 		}
 	}
 }

@@ -56,7 +56,7 @@ func TestLogLinesIdentifyLocalNode(t *testing.T) {
 	t.Parallel()
 	for _, keepID := range []string{"--keep-id=false", "--keep-id=true"} {
 		p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--store="+t.TempDir(), keepID,
-			"--keep=a b") // causes a warning before the node exists
+			"--zone=") // causes a warning before the node exists
 		p.start()
 		out, _ := p.run("check", "--wait=1m", "--json")
 		var status api.Status

@@ -121,14 +121,17 @@ func TestReadYourWrites(t *testing.T) {
 			step(n)
 		}
 	})
-	for round := 0; round < 2 || answered.Load() < reads; round++ {
-		if round == 50 {
-			t.Fatalf("only %d reads were answered in %d rolling restarts", answered.Load(), round)
-		}
-		for _, p := range []*process{a, b, c} {
-			p.stop(syscall.SIGTERM)
-			p.start()
-			p.want("ready", "check", "--safe", "--wait=1m")
+	// A read waits for a daemon that is starting, so the next restart must wait for the reader, or few reads would be answered.
+	const restarts = 30
+	for i := range restarts {
+		p := []*process{a, b, c}[i%3]
+		p.stop(syscall.SIGTERM)
+		p.start()
+		p.want("ready", "check", "--wait=1m")
+		for end := time.Now().Add(time.Minute); answered.Load() < int64((i+1)*reads/restarts); time.Sleep(time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatalf("only %d reads were answered in %d restarts", answered.Load(), i+1)
+			}
 		}
 	}
 	t.Logf("during the restarts, %d reads were answered, %d were stale, and %d failed", answered.Load(), stale.Load(), failed.Load())

@@ -36,6 +36,8 @@ func TestStoredWritesSurviveCrash(t *testing.T) {
 
 	b.start()
 	b.want("", "put", "--default", "config:color", "blue")
+	b.want("", "bootstrap") // b answers no read while it waits for a
+	b.want("ready", "check", "--wait=30s")
 	b.want("blue", "get", "config:color")
 	changes := b.follow("watch", "config:")
 	changes("added config:color = blue")

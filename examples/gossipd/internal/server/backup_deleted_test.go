@@ -39,6 +39,7 @@ func TestImportWithoutTombstone(t *testing.T) {
 					}
 				} else {
 					a.stop()
+					b.isCutOff = true
 					b.stop()
 					a = startDaemon(t, network, "a2", func(s *Server) { configure(s); s.Config.Resolvers = nil })
 					b = startDaemon(t, network, "b2", configure)

@@ -107,6 +107,9 @@ func TestProxy(t *testing.T) {
 func TestErrorsAreJSON(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	defer g.Start(t.Context())()
+	if err := g.WaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	h := (&Server{Node: g, Members: view}).handler()
 	for _, c := range []struct {
 		request, host, agent string
