@@ -64,7 +64,7 @@ func run(ctx context.Context, nodes int, picture string, chat bool) error {
 			return fmt.Errorf("build %s: %w", program, err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)
 	defer cancel()
 	axe, err := fetchAxe(ctx, dir)
 	if err != nil {

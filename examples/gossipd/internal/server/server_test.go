@@ -189,6 +189,9 @@ func TestStoredWriteUnderPrefixWithAsterisk(t *testing.T) {
 	cfg := gossip.Config{Store: new(storage.Memory), KeepInfos: []string{"tenant:*:config:"}}
 	g, view := newNode(t, cfg)
 	defer g.Start(t.Context())()
+	if err := g.WaitReady(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	h := (&Server{Node: g, Config: cfg, Members: view}).handler()
 	for _, c := range []struct {
 		method, target string
