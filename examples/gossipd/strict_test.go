@@ -31,7 +31,7 @@ func TestStrict(t *testing.T) {
 		{file: "shared-keys: /etc/shared.key", flag: "--shared-keys=", want: "--shared-keys is empty"},
 		{file: "name: ${HOSTNAME}", flag: "--name=a"},
 		{flag: "--store=", want: "--store is empty"},
-		{flag: "--seeds=", want: "--seeds is empty", isHarmless: true},
+		{flag: "--seeds=", want: "--seeds is empty"},
 		{flag: "--store=${DIR}", want: "--store contains ${DIR}"},
 		{flag: "--zone=", want: "--zone is empty", isHarmless: true},
 		{file: "seeds: []"},

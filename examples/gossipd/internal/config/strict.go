@@ -49,7 +49,8 @@ func doubtsAbout(setting, name, value string) []doubt {
 	case isSecurity:
 		return []doubt{{setting, "is empty, so it would not protect this node: give it a value, or remove it", true}}
 	}
-	return []doubt{{setting, "is empty: give it a value, or remove it", name == "store"}} // a first node has no seeds, and no --keep means all keys
+	// A node without seeds is ready immediately, and would answer as if the cluster had no keys. An empty --keep means all keys.
+	return []doubt{{setting, "is empty: give it a value, or remove it", name == "store" || name == "seeds"}}
 }
 
 // swallowedFlag returns a doubt if the value of the named flag looks like another flag. A script with an unset
