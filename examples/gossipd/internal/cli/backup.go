@@ -78,7 +78,7 @@ field, so that the value is treated as a new write.
 A write time in the future causes a warning. Until that time, the key
 ignores imports with correct times, unless you reset it with "gossipd put --repair".
 
-If lines are invalid or missing, or the trailer is, import restores all other lines, reports the problems and
+If lines are invalid, or lines or the trailer are missing, import restores all other lines, reports the problems and
 exits with status 1. It is safe to import a backup twice. To import lines that you wrote or selected, add a trailer.`,
 		Example: `  gossipd import backup.jsonl
   gossipd import --undelete --prefix config: backup.jsonl
