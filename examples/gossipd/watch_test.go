@@ -76,14 +76,10 @@ func TestExecResumesAfterRestart(t *testing.T) {
 	testenv.NeedShell(t)
 	t.Parallel()
 	addrs := freeAddrs(t)
-	var nodes []*process
-	for i, name := range []string{"a", "b"} {
-		p := newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+addrs[i],
-			strings.TrimSuffix("--seeds="+addrs[0], addrs[i]))
-		nodes = append(nodes, p)
-		p.start()
-	}
-	a, b := nodes[0], nodes[1]
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+addrs[0])
+	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+addrs[1], "--seeds="+addrs[0])
+	a.start()
+	b.start()
 	a.want("ready", "check", "--wait=1m")
 	for _, key := range []string{"k:deleted", "k:same", "k:updated", "k:written-again"} {
 		a.want("", "put", key, "0")

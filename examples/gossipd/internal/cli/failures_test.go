@@ -51,7 +51,7 @@ func TestWaitBehindProxy(t *testing.T) {
 				case r.URL.Path == "/v1/status" && checks.Add(1) == 1:
 					outage(w, r)
 				case r.URL.Path == "/v1/status":
-					io.WriteString(w, `{"ready":true}`)
+					io.WriteString(w, `{"ready":true,"safe":true}`)
 				case watches.Add(1) == 1: // the proxy's timeout cuts the response off
 					http.NewResponseController(w).Flush()
 					panic(http.ErrAbortHandler)
@@ -79,7 +79,7 @@ func TestCheckWithoutFreeConnection(t *testing.T) {
 			respond(503, "application/json", `{"error":"`+want+`"}`)(w, r)
 			return
 		}
-		io.WriteString(w, `{"ready":true}`)
+		io.WriteString(w, `{"ready":true,"safe":true}`)
 	})
 	if _, err := gossipd(t, address, "", "check"); errorText(err) != want {
 		t.Errorf("check = %v, want %s", err, want)

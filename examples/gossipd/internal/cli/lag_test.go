@@ -11,8 +11,8 @@ import (
 
 func TestLag(t *testing.T) {
 	const (
-		stalled = `{"ready":true,"lag":{"seconds":70,"writes":12,"peer":"a","stalled":true}}`
-		healthy = `{"ready":true,"lag":{}}`
+		stalled = `{"ready":true,"safe":true,"lag":{"seconds":70,"writes":12,"peer":"a","stalled":true}}`
+		healthy = `{"ready":true,"safe":true,"lag":{}}`
 	)
 	for _, c := range []struct{ status, args, out, err string }{
 		{stalled, "check", "ready", ""},
@@ -24,9 +24,9 @@ func TestLag(t *testing.T) {
 		{healthy, "check --max-lag -1s", "", "must not be negative"},
 		{`{"lag":{"writes":300}}`, "status", "at least 300 writes, catching up", ""},
 		{`{"lag":{"seconds":9}}`, "status", "an unknown number of writes for 9s", ""},
-		{`{"ready":true,"lag":{},"withheld":2}`, "check", "ready", ""},
-		{`{"ready":true,"lag":{},"withheld":2}`, "check --max-lag 1h", "", "missing 2 keys because of size limits"},
-		{`{"ready":true,"lag":{},"usage":{"incomplete":true}}`, "check --max-lag 1h", "", "no room for some keys"},
+		{`{"ready":true,"safe":true,"lag":{},"withheld":2}`, "check", "ready", ""},
+		{`{"ready":true,"safe":true,"lag":{},"withheld":2}`, "check --max-lag 1h", "", "missing 2 keys because of size limits"},
+		{`{"ready":true,"safe":true,"lag":{},"usage":{"incomplete":true}}`, "check --max-lag 1h", "", "no room for some keys"},
 		{`{"withheld":2}`, "status", "2 with too large a value", ""},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

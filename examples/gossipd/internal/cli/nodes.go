@@ -36,13 +36,15 @@ banned nodes and the reasons.`,
 			if err != nil {
 				return err
 			}
-			return getJSON(cmd.Context(), c, "/v1/members", nil, func(all []api.Member) error {
+			// The ban has succeeded, so a failure to give this hint is no error.
+			_ = getJSON(cmd.Context(), c, "/v1/members", nil, func(all []api.Member) error {
 				if !slices.ContainsFunc(all, func(m api.Member) bool { return m.Name == args[0] || strconv.FormatUint(m.NodeID, 10) == args[0] }) {
 					cmd.PrintErrf("%s is now banned, but is not a current member. "+
 						"If you meant another node, see \"gossipd members\"\n", api.Printable(args[0]))
 				}
 				return nil
 			})
+			return nil
 		},
 	}
 }
