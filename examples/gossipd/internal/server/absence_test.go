@@ -93,7 +93,8 @@ func TestUndeleteBesideOversizedValue(t *testing.T) {
 // reads lists the requests whose response depends on the cluster's data.
 var reads = []string{
 	"GET /v1/info?key=k", "GET /v1/explain?key=k", "GET /v1/infos", "GET /v1/keys", "GET /v1/backup", "GET /v1/rooms",
-	"GET /v1/room?room=r", "GET /infos.json", "DELETE /v1/info?key=other", "DELETE /v1/infos?prefix=other",
+	"GET /v1/room?room=r", "DELETE /v1/info?key=other", "DELETE /v1/infos?prefix=other",
+	"GET /infos.json", "GET /info.json?key=k", "GET /gossip/infos.json", "GET /gossip/info.json?key=k",
 }
 
 // TestNoAnswerWithoutTheData starts two daemons that catch up from each other, while the one with the data is unreachable.
@@ -108,7 +109,7 @@ func TestNoAnswerWithoutTheData(t *testing.T) {
 
 		c.want("PUT /v1/info?key=own", "v", http.StatusOK, "")
 		for _, request := range append([]string{
-			"GET /v1/info?key=own", "GET /v1/watch?mark=true", "GET /info.json?key=k", "GET /v1/meta?node=holder",
+			"GET /v1/info?key=own", "GET /v1/watch?mark=true", "POST /v1/forget?node=holder", "GET /v1/meta?node=holder",
 			"POST /v1/allow?limiter=api&tenant=ann", "DELETE /v1/bar?node=7", "PUT /v1/backup?undelete=true",
 		}, reads...) {
 			c.want(request, "", http.StatusServiceUnavailable, "gossipd bootstrap")
@@ -137,6 +138,8 @@ func TestNoAnswerAboutKeysBeyondALimit(t *testing.T) {
 		}
 		b.want("GET /ready", "", http.StatusOK, "")
 		b.want("GET /v1/info?key=small", "", http.StatusOK, "")
+		b.want("GET /info.json?key=small", "", http.StatusOK, "")
+		b.want("GET /gossip/state.json?wait=1s", "", http.StatusBadRequest, "wait")
 
 		a.want("DELETE /v1/info?key=k", "", http.StatusOK, "")
 		time.Sleep(10 * time.Second)

@@ -248,5 +248,8 @@ func (s *Server) forget(r *http.Request) (any, error) {
 				m.Name, m.State)
 		}
 	}
+	if err == errNoMember {
+		err = cmp.Or(s.requireData(r.Context()), err)
+	}
 	return f, err
 }

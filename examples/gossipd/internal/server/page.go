@@ -3,14 +3,17 @@ package server
 import (
 	"bytes"
 	"compress/gzip"
+	"errors"
 	"html"
 	"io"
 	"net/http"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 var (
@@ -25,6 +28,30 @@ var (
 // pageSections returns the sections that gossipd adds to the status page.
 func (s *Server) pageSections(r *http.Request) []byte {
 	return slices.Concat(s.limiters.Section(), s.rooms.Section(), s.limitWarningSection(r))
+}
+
+// guardJSON returns a handler that gives the JSON of the status page the checks of the control API. Like the page, it goes by
+// the last element of the path, because a proxy may pass on its own prefix.
+func (s *Server) guardJSON(page http.Handler) http.Handler {
+	info := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, err := s.lookUp(r); err != nil && !errors.Is(err, gossip.ErrNotFound) {
+			respondError(w, r, err)
+			return
+		}
+		page.ServeHTTP(w, r)
+	})
+	guarded := map[string]http.Handler{
+		"state.json": checkParams(page),
+		"infos.json": checkParams(requiring(s.requireAllKeys, page), "q", "after"),
+		"info.json":  checkParams(info, "key"),
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := page
+		if _, name := path.Split(r.URL.Path); guarded[name] != nil && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
+			h = guarded[name]
+		}
+		h.ServeHTTP(w, r)
+	})
 }
 
 // translatePage returns a handler that serves the status page of h with its advice in the terms of gossipd. It adds
