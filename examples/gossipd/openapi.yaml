@@ -821,7 +821,9 @@ components:
       name: mark
       in: query
       schema: {type: boolean}
-      description: Send the event replayed after the existing keys.
+      description: >-
+        Send the event replayed after the existing keys. While its limits keep keys from the node, the watch omits that event,
+        and closes once the node has all keys.
     newlines:
       name: newlines
       in: query

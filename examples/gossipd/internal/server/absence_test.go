@@ -1,6 +1,8 @@
 package server
 
 import (
+	"context"
+	"encoding/json"
 	"net/http"
 	"strings"
 	"sync"
@@ -8,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -145,6 +148,51 @@ func TestNoAnswerAboutKeysBeyondALimit(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		b.want("GET /v1/info?key=k", "", http.StatusNotFound, "")
 		b.want("GET /v1/backup", "", http.StatusOK, `{"infos":1}`)
+	})
+}
+
+// TestNoMarkWithoutAllKeys checks that a watch does not claim to have sent all keys while a limit keeps one from the daemon.
+func TestNoMarkWithoutAllKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		a := startDaemon(t, network, "a", withoutSeeds)
+		b := startDaemon(t, network, "b", func(s *Server) { s.Config.Limits.Value = 1024 })
+		a.want("PUT /v1/info?key=small", "v", http.StatusOK, "")
+		a.want("PUT /v1/info?key=k", strings.Repeat("x", 2048), http.StatusOK, "")
+		time.Sleep(10 * time.Second)
+
+		// watch returns the events of the next minute, and reports whether the daemon has ended the watch.
+		watch := func(meanwhile func()) (events string, isEnded bool) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			resp, err := b.send(ctx, "GET /v1/watch?mark=true", "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			var reading sync.WaitGroup
+			reading.Go(func() {
+				var i api.Info
+				for lines := json.NewDecoder(resp.Body); lines.Decode(&i) == nil; {
+					events += i.Event + " " + i.Key + ";"
+				}
+			})
+			meanwhile()
+			reading.Wait()
+			return events, ctx.Err() == nil
+		}
+		events, isEnded := watch(func() {
+			time.Sleep(10 * time.Second)
+			a.want("DELETE /v1/info?key=small", "", http.StatusOK, "")
+			time.Sleep(10 * time.Second)
+			a.want("PUT /v1/info?key=k", "fits", http.StatusOK, "")
+		})
+		if !strings.HasPrefix(events, "added small;deleted small;") || strings.Contains(events, "replayed") || !isEnded {
+			t.Errorf("the first watch sends %q and ends: %t, want the changes without a mark, and an end", events, isEnded)
+		}
+		if events, isEnded := watch(func() {}); events != "added k;replayed ;" || isEnded {
+			t.Errorf("the second watch sends %q and ends: %t, want the key and the mark, and no end", events, isEnded)
+		}
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -142,10 +143,16 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 	if err := s.reserveSnapshot(r, watchedKeyCost); err != nil {
 		return nil, err
 	}
+	// The mark says that all keys have been sent. The check precedes the snapshot, because later arrivals follow the mark.
 	mark := r.FormValue("mark") == "true"
+	incomplete := s.requireAllKeys(r.Context())
 	changes, err := s.Node.Watch(r.Context(), prefix, &gossip.WatchOptions{Prefix: true, Mark: true})
 	if err != nil {
 		return nil, err
+	}
+	if mark && incomplete != nil {
+		warn(r.Context(), incomplete)
+		mark, changes = false, s.untilAllKeys(r, changes)
 	}
 	reports := make(limiters.ReportFilter)
 	return filterMap(changes, func(e gossip.Event) (api.Info, bool) {
@@ -160,6 +167,30 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 		}
 		return i, visible(prefix, e.Key) && !reports.Hides(prefix, e)
 	}), nil
+}
+
+// untilAllKeys passes on the changes of the watch r, and cuts that watch off once the node has all keys. The client then
+// reconnects, and gets the mark that this watch had to omit.
+func (s *Server) untilAllKeys(r *http.Request, changes iter.Seq[gossip.Event]) iter.Seq[gossip.Event] {
+	return func(yield func(gossip.Event) bool) {
+		var hasAll atomic.Bool
+		go every(r.Context(), time.Second, func() bool {
+			if s.requireAllKeys(r.Context()) != nil {
+				return true
+			}
+			hasAll.Store(true)
+			clientOf(r).cancel()
+			return false
+		})
+		for e := range changes {
+			if !yield(e) {
+				return
+			}
+		}
+		if hasAll.Load() {
+			panic(http.ErrAbortHandler) // a regular end would mean that the daemon is stopping
+		}
+	}
 }
 
 func (s *Server) explain(r *http.Request) (any, error) {
