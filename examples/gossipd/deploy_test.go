@@ -192,7 +192,6 @@ func TestLeaveWithSlowDisk(t *testing.T) {
 	var disk storage.Memory
 	var isSlow atomic.Bool
 	done := make(chan struct{})
-	defer close(done)
 	store := &gossipfake.Store{Base: &disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
 		if isSlow.Load() {
 			<-done
@@ -201,6 +200,7 @@ func TestLeaveWithSlowDisk(t *testing.T) {
 	}}
 	address := startNode(t, gossip.Config{Store: store, KeepInfos: []string{"config:"}})
 	isSlow.Store(true)
+	time.AfterFunc(2*time.Second, func() { close(done) }) // longer than the API waits for other requests
 	for _, args := range []string{"put config:color red", "leave"} {
 		if _, err := gossipd(t, address, "", strings.Fields(args)...); err != nil {
 			t.Errorf("gossipd %s: %v", args, err)

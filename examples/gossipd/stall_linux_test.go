@@ -110,8 +110,9 @@ func TestStalledStore(t *testing.T) {
 			s := newStall(t)
 			s.startUnwritable()
 			s.want("", "put", "flag:a", "off")
-			s.want("", "leave")
-			time.Sleep(6 * time.Second) // until the node has given up on the write
+			if out, code := s.run("leave"); code != 1 || !strings.Contains(out, "waiting for put infos into the store") {
+				t.Errorf("gossipd leave exits with status %d, %q, want status 1 and the stuck write", code, out)
+			}
 			if store, err := filestore.Open(s.dir); err == nil {
 				store.Close()
 				t.Error("the directory was unlocked while a write was stuck in it")

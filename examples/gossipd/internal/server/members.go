@@ -29,6 +29,7 @@ const leaveTimeout = 8 * time.Second
 var (
 	errNoNode   = errors.New("no node specified: provide its name or ID")
 	errOwnBan   = errors.New("a node cannot ban itself, because it would stop before it has sent the ban: ban it on another node")
+	errStopping = errors.New("this node is stopping")
 	errNoMember = errors.New("no member has this name or ID: see \"gossipd members\"")
 )
 
@@ -206,15 +207,16 @@ func (s *Server) usage(st gossip.Status) *api.Usage {
 }
 
 // leave makes the node leave the cluster and then shuts down the HTTP server, which causes [Server.Serve] to return
-// and the daemon to exit.
+// and the daemon to exit. It responds once the node has stopped, because the store can still fail to take the last writes.
 func (s *Server) leave(r *http.Request) (any, error) {
+	s.isAskedToLeave.Store(true)
 	err := s.shutDown()
 	ctx, cancel := context.WithCancel(r.Context())
 	cancel()
 	// ctx is already canceled, so Shutdown closes the listener without waiting for this request to finish.
 	_ = r.Context().Value(http.ServerContextKey).(*http.Server).Shutdown(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("this node is stopping, but %w", err)
+		return nil, fmt.Errorf("%w, but %w", errStopping, err)
 	}
 	return struct{}{}, nil
 }
