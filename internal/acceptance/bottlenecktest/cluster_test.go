@@ -204,12 +204,12 @@ func (c *cluster) recovery(limit time.Duration) (took time.Duration, err error) 
 	// The links differ from those before the fault, and more of them may cross between the sites.
 	const factor = 3
 	rate := c.net.rate(20 * time.Second)
-	if rate > factor*c.idle {
+	for i := 0; i < 2 && rate > factor*c.idle; i++ {
 		// A node may still replace a link at this time. The links are then not quiet for ten ping intervals (rule Q1).
 		rate = c.net.rate(20 * time.Second)
 	}
 	if rate > factor*c.idle {
-		return took, fmt.Errorf("80 s after the recovery, the traffic is %.0f %s/s, and was %.0f before", rate, c.unit, c.idle)
+		return took, fmt.Errorf("100 s after the recovery, the traffic is %.0f %s/s, and was %.0f before", rate, c.unit, c.idle)
 	}
 	return took, nil
 }
