@@ -146,6 +146,8 @@ func (n *loneNode) deploy(t *testing.T, old *process, d deploy) *process {
 	n.verify(t, "after "+name, n.readCopy(t), nil)
 
 	n.writeMany(t, next, 10+n.rand.IntN(60))
+	time.Sleep(time.Second) // a busy process may list the store only once a second
+	n.write(t, next)
 	n.verify(t, "in the survivor of "+name, next.read(t), nil)
 	return next
 }
