@@ -79,6 +79,7 @@ type partialCompaction struct {
 	*compaction
 	candidates []candidate // the parts that it has yet to store, the best first
 	isStored   map[*core.Record]bool
+	unproven   int // the growth since the last proof of room
 
 	pending map[string]*core.Record // the changes that no step has stored
 	left    int                     // their size
@@ -159,13 +160,14 @@ func (pc *partialCompaction) storeStep(ctx context.Context) error {
 		if c.size = sizeOf(c.recs); pc.isStepFull(c.part) {
 			break
 		}
-		if c.growth > pc.db.chunkSize/128 && pc.db.needsWholeSpare() {
+		if pc.unproven += max(c.growth, 0); c.growth > 0 && pc.unproven > pc.db.chunkSize/128 && pc.db.needsWholeSpare() {
 			if len(pc.step.replaces) > 0 {
 				break
 			}
 			if err := pc.db.proveRoom(ctx, c.growth, pc.note.MayWait); err != nil {
 				return err
 			}
+			pc.unproven = 0
 		}
 		hasShared = hasShared || len(c.shared) > 0 && c.size > 0
 		for _, rec := range c.recs {

@@ -125,3 +125,58 @@ func testGrowthLeavesTheSpare(t *testing.T, count int) {
 	}
 	t.Errorf("deleting 3 MB fails for good: %v; Rewrite = %v; free: %d, spares: %v", err, n.rewrite(t), s.quota-s.size(), s.keys("gossip.spare."))
 }
+
+// Chunk 1 has the value, and chunk 2 the confirmed deletion. Chunk 3 is a failed write that repeats it, and which a late call deletes.
+func TestDroppedTombstoneStaysWithChunk(t *testing.T) {
+	for _, isDropped := range []bool{false, true} {
+		t.Run(fmt.Sprint("isDropped=", isDropped), func(t *testing.T) {
+			s := writtenOldStore(t, func(n *node) {
+				must(t, n.tryAppend(t, n.change("k", "secret"), n.change("a", strings.Repeat("a", 400_000))))
+				n.put(t, "k", "")
+				must(t, n.tryAppend(t, n.memory["k"], n.change("big", strings.Repeat("b", 400_000))))
+			})
+			n := s.start(t)
+			s.elapsed += time.Minute
+			_, _ = n.Refresh(t.Context(), owner.Cluster, true, false)
+			if isDropped {
+				delete(n.memory, "k")
+			}
+			must(t, n.Compact(t.Context(), note, n.memory, nil))
+			n.idle(t, 2*time.Minute)
+			delete(s.rows, "gossip.infos.3")
+			if v, ok := s.values(t)["k"]; ok {
+				t.Errorf("k=%s is back; the store has %v", v, s.keys("gossip."))
+			}
+		})
+	}
+}
+
+// Each of several small segments grows by less than the threshold of the proof.
+func TestFullStoreAfterSmallGrowth(t *testing.T) {
+	s := newStore()
+	n := s.start(t)
+	n.fill(t, 1500, 10_000)
+	for i := range 30 {
+		n.put(t, fmt.Sprint("g", i), "small")
+	}
+	n.idle(t, 5*time.Minute)
+	s.quota = s.size() + 10_000
+	var recs []*core.Record
+	for i := range 30 {
+		recs = append(recs, n.change(fmt.Sprint("g", i), strings.Repeat("x", 8000)))
+	}
+	_, err := retryWrite(t, n, recs)
+	t.Logf("the burst = %v; free: %d, spares: %v", err, s.quota-s.size(), s.keys("gossip.spare."))
+	n = s.start(t)
+	n.idle(t, 5*time.Minute)
+	recs = nil
+	for i := range 75 {
+		recs = append(recs, n.change(fmt.Sprint("k", i*20), ""))
+	}
+	for range 2 {
+		if _, err = retryWrite(t, n, recs); err == nil {
+			return
+		}
+	}
+	t.Errorf("deleting 750 KB fails for good: %v; Rewrite = %v; free: %d, spares: %v", err, n.rewrite(t), s.quota-s.size(), s.keys("gossip.spare."))
+}

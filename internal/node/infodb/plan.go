@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // A plan divides a compaction into parts.
@@ -58,8 +60,8 @@ type surveyed struct {
 // late call of its writer can still delete or overwrite.
 //
 // With mayDrop, the parts must be stored in order, and omit the keys that the node no longer has. The tombstone of such a key is then the
-// last of its records to go. That is not certain for concurrent segments, so their winning record is stored once more. Without mayDrop, that
-// holds for every such key, and the parts may be stored in any order, except as their fields say.
+// last of its records to go. That is not certain for concurrent segments, so a tombstone is stored once more. Without mayDrop, the winning
+// record of every such key is stored again, and the parts may be stored in any order, except as their fields say.
 //
 // The segments whose keys have all gone with later ones form the first part, which frees room without needing any, and always comes
 // first. So do the superseded chunks, which would count again if they outlived the chunks before them.
@@ -83,8 +85,22 @@ func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int, 
 	if err != nil {
 		return plan{}, err
 	}
+	for i, rec := range carried {
+		// The node may have dropped a deletion before storing it.
+		if mayDrop && rec.State == wire.Live && !rec.IsAnnounced() && !syskeys.IsReserved(rec.Key()) {
+			carried[i] = Hide(rec, db.clock.Now())
+		}
+	}
 	pl.parts, pl.carried = db.divide(sv, carried), sizeOf(carried)
 	return pl, nil
+}
+
+// Hide returns a tombstone for the stored record rec that is too old to be retained. It hides rec from the next start, and does nothing else.
+func Hide(rec *core.Record, now core.Now) *core.Record {
+	body := wire.Body{Node: 1, Seq: 1, Stamp: rec.Stamp(), State: wire.Tombstone}
+	tombstone := core.NewRecord(body.With(rec.Key(), ""))
+	tombstone.Born = now.Mono - core.MaxAge
+	return tombstone
 }
 
 func sizeWithin(all map[string]*core.Record, limit int) (size int, fits bool) {
@@ -126,7 +142,7 @@ func (sv *survey) note(i int32, key string, weight int, rec *core.Record) {
 	rivals := sv.rivals[h.rivals]
 	isUnseen := func(j int32) bool { return !s.saw(sv.segments[j].segment) }
 	counts := func(j int32) bool { return !sv.segments[j].isObsolete }
-	mustStay := isKnown && s.isOld() && rec != nil && (counts(h.index) || slices.ContainsFunc(rivals, counts))
+	mustStay := isKnown && s.isOld() && (counts(h.index) || slices.ContainsFunc(rivals, counts))
 	switch {
 	case isKnown && (h.index == i || len(rivals) > 0 && rivals[len(rivals)-1] == i): // an old chunk can have a key twice
 		return

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -97,6 +98,46 @@ func TestRewritePrefersPendingDeletion(t *testing.T) {
 				h.confirm(t, "knew=1", 2*time.Minute)
 				if _, recs := h.open(h.clone()); strings.Contains(describe(recs), "secret") {
 					t.Errorf("the deletion is confirmed, and the store holds the older value")
+				}
+			})
+		})
+	}
+}
+
+// Two processes have stored k before this one starts. The core drops the pending tombstone of k, and the next write is a rewrite.
+func TestRewriteCarriesNoDeletedValue(t *testing.T) {
+	for _, overlap := range []bool{false, true} {
+		t.Run(fmt.Sprint("overlap=", overlap), func(t *testing.T) {
+			withHost(t, func(h *host) {
+				a, _ := h.open(&h.disk)
+				store := func(db *infodb.DB, text string) {
+					recs := []*core.Record{h.record(text), h.record("kpad=" + strings.Repeat("p", 300_000))}
+					if err := db.Append(h.t.Context(), infodb.Note{Cluster: "test", IsReady: true}, recs); err != nil {
+						h.t.Fatal(err)
+					}
+				}
+				if overlap {
+					h.pass(time.Second) // gives the second process another run ID
+					h.seed("k=first")
+				}
+				store(a, "k=secret")
+				h.start()
+				defer h.stop()
+				for i := range 47 {
+					h.write(fmt.Sprint("kbig", i, "=", strings.Repeat("v", 200_000)))
+				}
+				for i := range 40 {
+					h.change(fmt.Sprint("kbig", i, "=small"))
+				}
+				h.change("k deleted")
+				h.collect()
+				h.confirm(t, "knew=1", 2*time.Minute)
+				h.pass(5 * time.Minute)
+				_, recs := h.open(h.clone())
+				for _, rec := range recs {
+					if rec.Key() == "k" && rec.Value() != "" {
+						t.Errorf("the deletion is confirmed, and the store holds k=%s", rec.Value())
+					}
 				}
 			})
 		})

@@ -106,11 +106,7 @@ func (b *batch) corrections(own map[string]*core.Record, intact []*core.Record, 
 		case mine != nil && isEquivalent(mine, rec):
 			delete(own, key)
 		case mine == nil && rec.State == wire.Live && !rec.IsAnnounced() && !syskeys.IsReserved(key):
-			// The Store has lost the deletion, and the core has garbage-collected it. A tombstone that is too old to be
-			// retained hides the value from the next start, and does nothing else.
-			body := wire.Body{Node: 1, Seq: 1, Stamp: rec.Stamp(), State: wire.Tombstone}
-			own[key] = core.NewRecord(body.With(key, ""))
-			own[key].Born = now.Mono - core.MaxAge
+			own[key] = infodb.Hide(rec, now) // the Store has lost the deletion, and the core has garbage-collected it
 		}
 	}
 	return sortedByKey(own)
