@@ -97,8 +97,9 @@ func isEquivalent(a, b *core.Record) bool {
 }
 
 // corrections returns the records to append to a Store that holds the records intact, so that it holds the records own. The node is
-// always right, because it has seen all that the Store holds. corrections modifies own.
+// always right, because it has seen all that the Store holds.
 func (b *batch) corrections(own map[string]*core.Record, intact []*core.Record, now core.Now) []*core.Record {
+	own = maps.Clone(own) // the caller may still rewrite the Store with it
 	for _, rec := range intact {
 		key := rec.Key()
 		mine := own[key]
