@@ -58,7 +58,7 @@ func fillUp(t *testing.T, n *node, pick func(i int) int) []*core.Record {
 			n.change(fmt.Sprint("k", pick(i+1)), strings.Repeat("x", 10_000)),
 		}
 		n.idle(t, 2*time.Second)
-		if n.tryAppend(t, recs...) != nil && n.tryAppend(t, recs...) != nil {
+		if n.failsTwice(t, recs) {
 			if stored, hasRoom := n.AppendToFull(t.Context(), note, recs); !stored || !hasRoom {
 				return recs
 			}
@@ -176,7 +176,7 @@ func TestFullOfForgottenTombstones(t *testing.T) {
 	maps.DeleteFunc(n.memory, func(key string, _ *core.Record) bool { return strings.HasPrefix(key, "gone") })
 	s.quota = s.size() + 10_000
 	recs := []*core.Record{n.change("new", strings.Repeat("v", 100_000))}
-	if n.tryAppend(t, recs...) == nil || n.tryAppend(t, recs...) == nil {
+	if !n.failsTwice(t, recs) {
 		t.Fatal("the store is not full")
 	}
 	must(t, n.Compact(t.Context(), note, n.memory, recs))

@@ -128,7 +128,7 @@ func TestCompactOfFullStoreIsBrief(t *testing.T) {
 			for j := range 20 {
 				recs = append(recs, n.change(fmt.Sprint("k", hot(i+j)), fmt.Sprintf("%*d", size, i)))
 			}
-			if n.tryAppend(t, recs...) == nil || n.tryAppend(t, recs...) == nil {
+			if !n.failsTwice(t, recs) {
 				continue
 			}
 			compactions++

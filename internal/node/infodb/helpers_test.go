@@ -244,6 +244,16 @@ func (n *node) tryAppend(t *testing.T, recs ...*core.Record) error {
 	return err
 }
 
+// failsTwice tries to append recs until the DB suspects a full store, and reports whether it has come to that.
+func (n *node) failsTwice(t *testing.T, recs []*core.Record) bool {
+	for range 2 {
+		if n.tryAppend(t, recs...) == nil {
+			return false
+		}
+	}
+	return true
+}
+
 func (n *node) put(t *testing.T, key, value string) {
 	t.Helper()
 	must(t, n.tryAppend(t, n.change(key, value)))

@@ -18,7 +18,7 @@ func TestRewriteAfterFailedPatch(t *testing.T) {
 					for i := range 30 {
 						h.seed(fmt.Sprint("k", i, "=v"))
 					}
-					h.seedRecords(forgottenRecordWithTTL())
+					h.seedRecords(core.NewRecord(oldEntry("kttl", "v", 1, 100*time.Hour)))
 					isFailing := failing(0, "Put", "")
 					h.cfg.Store = &faultyDisk{limitedDisk{&h.disk, 1 << 30}, func(m, key string) bool { return isFailing(m, key) }}
 					h.start()
@@ -44,8 +44,4 @@ func TestRewriteAfterFailedPatch(t *testing.T) {
 			})
 		}
 	}
-}
-
-func forgottenRecordWithTTL() *core.Record {
-	return core.NewRecord(oldEntry("kttl", "v", 1, 100*time.Hour))
 }
