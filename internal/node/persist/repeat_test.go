@@ -4,8 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
 )
 
 // A failover has lost a deletion, and the application repeats it, which changes nothing in the core.
@@ -37,4 +42,101 @@ func TestRepeatedWriteWhileChecksFail(t *testing.T) {
 			})
 		})
 	}
+}
+
+// quietHistory returns a started history without a quota or faults, whose store has k0.
+func quietHistory(h *host) *history {
+	y := &history{root: h, rand: rand.New(rand.NewPCG(1, 0)), keys: 1, valueSize: 10, deleted: versions{}, instances: 10}
+	y.store = &unreliableDisk{limitedDisk: limitedDisk{&h.disk, math.MaxInt}}
+	h.seedRecords(y.newRecord("k0", false))
+	y.start()
+	y.pass(5 * time.Minute)
+	return y
+}
+
+func (y *history) writeStored(key string, isDeletion bool) {
+	y.apply(y.newRecord(key, isDeletion), false)
+	y.await()
+	y.pass(10 * time.Millisecond)
+}
+
+// wantConfirmedDeletion repeats the deletion of k0, and checks a copy of the store as soon as that is confirmed.
+func (y *history) wantConfirmedDeletion(t *testing.T) {
+	y.confirmed = nil
+	y.await()
+	y.checkOnceConfirmed(t)
+}
+
+func (y *history) checkOnceConfirmed(t *testing.T) {
+	for i := 0; len(y.confirmed) == 0 && i < 3000; i++ {
+		y.pass(100 * time.Millisecond)
+	}
+	if len(y.confirmed) == 0 {
+		t.Fatal("never confirmed")
+	}
+	y.check()
+}
+
+// No call fails. The failover loses the deletion of another process, but not the last segment of this one.
+func TestRepeatedDeletionOfOtherProcess(t *testing.T) {
+	withHost(t, func(h *host) {
+		y := quietHistory(h)
+		defer func() { y.node.stop() }()
+		for i := range 50 {
+			y.writeStored(fmt.Sprint("k", i+1), false)
+		}
+		y.pass(20 * time.Second)
+		replica := maps.Clone(h.values)
+		db := infodb.New(y.store, infodb.Owner{Node: self}, h.cfg.Timers, persist.DBClock{Runner: h.cfg.Jobs})
+		if _, err := db.Load(t.Context(), 99); err != nil {
+			t.Fatal(err)
+		}
+		if err := db.Append(t.Context(), infodb.Note{Cluster: "test"}, []*core.Record{y.newRecord("k0", true)}); err != nil {
+			t.Fatal(err)
+		}
+		y.await() // this check merges the deletion
+		y.pass(100 * time.Millisecond)
+		if y.held["k0"] != y.deleted["k0"] {
+			t.Fatal("not merged")
+		}
+		h.values, y.steps = replica, nil
+		y.wantConfirmedDeletion(t)
+	})
+}
+
+// The List of one check fails (three attempts), every Get works, and the batch has an unrelated change.
+func TestRepeatedDeletionBesideChange(t *testing.T) {
+	withHost(t, func(h *host) {
+		y := quietHistory(h)
+		defer func() { y.node.stop() }()
+		replica := maps.Clone(h.values)
+		y.writeStored("k0", true)
+		y.pass(2 * time.Second)
+		h.values = replica
+		y.store.faults["List"] = fault{count: 3}
+		y.apply(y.newRecord("k1", false), false)
+		y.wantConfirmedDeletion(t)
+	})
+}
+
+// The repetition and the wait for it are separate commands, and a write that no call awaits runs between them. Every Get works.
+func TestRepeatedDeletionAwaitedLater(t *testing.T) {
+	withHost(t, func(h *host) {
+		y := quietHistory(h)
+		defer func() { y.node.stop() }()
+		replica := maps.Clone(h.values)
+		y.writeStored("k0", true)
+		y.pass(2 * time.Second)
+		h.values, y.confirmed = replica, nil
+		y.store.faults["List"] = fault{count: 3}
+		y.apply(y.newRecord("k1", false), false)
+		y.node.Entries.Doubt()
+		for !y.store.hasFailedRead.Load() { // until the delayed write of k1
+			y.pass(100 * time.Millisecond)
+		}
+		if y.awaited[99] = maps.Clone(y.held); !y.node.Entries.Await(99) {
+			y.confirm(99)
+		}
+		y.checkOnceConfirmed(t)
+	})
 }
