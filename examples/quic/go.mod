@@ -4,7 +4,7 @@ go 1.26.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270105191113-cf335ae180a3
+	github.com/grapevine-go/grapevine v0.0.0-20270105221153-5db0347b402b
 	github.com/quic-go/quic-go v0.67.0
 )
 
