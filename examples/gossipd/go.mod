@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270105191113-cf335ae180a3
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270105185100-9dfe8da126cd
+	github.com/grapevine-go/grapevine v0.0.0-20270105221153-5db0347b402b
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270105221157-2f4f91f690fd
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
