@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"sync"
@@ -229,6 +230,54 @@ func TestTransportFaultsQuoteTheirRules(t *testing.T) {
 			wantRule(t, err, tt.rule, transportContract)
 		})
 	}
+}
+
+// TestWrongErrorOfAClosedLink uses links that notice a close without delay, but pass on the error of their connection.
+func TestWrongErrorOfAClosedLink(t *testing.T) {
+	for _, mistake := range []struct {
+		call       string
+		isOwnClose bool
+	}{{"Recv", true}, {"Recv", false}, {"Send", true}, {"Send", false}} {
+		t.Run(fmt.Sprintf("%+v", mistake), func(t *testing.T) {
+			h := broken{link: func(_ *baseNet, l *baseLink) transport.Link {
+				var isClosed atomic.Bool
+				raw := func(call string, err error) error {
+					if call == mistake.call && isClosed.Load() == mistake.isOwnClose && errors.Is(err, transport.ErrClosed) {
+						return io.EOF
+					}
+					return err
+				}
+				return brokenLink{Link: l,
+					close: func() error { isClosed.Store(true); return l.Close() },
+					send:  func(frame []byte) error { return raw("Send", l.Send(frame)) },
+					recv:  func() ([]byte, error) { frame, err := l.Recv(); return frame, raw("Recv", err) }}
+			}}.harness()
+			err := firstFailure(t, conformance.TransportCases(h), "closed-link",
+				func(t *testing.T, c conformance.TransportCase) (string, error) { return c.Name, c.Run(t, h) })
+			wantRule(t, err, "Once a link or a transport is closed", transportContract)
+		})
+	}
+}
+
+// otherRules has the broken plugins that keep the rule of the case that catches them, with the start of the rule that they break.
+// A key is the name of the case, a slash, and the description of the plugin. testBroken checks these.
+var otherRules = map[string]string{
+	"now/stands still": "Now returns the current time",
+	"on-time/does not wake up for an earlier timer":                       "AfterFunc must call f once",
+	"ties/has room for one timer at a time":                               "AfterFunc must call f once",
+	"calls-clock/takes a timer for fired when its function has returned":  "Reset schedules the function",
+	"stop-beside/Reset of a timer that is about to fire loses both calls": "Reset schedules the function",
+	"reset-idle/says that a stopped timer was pending":                    "false: the timer was not pending",
+	"many-timers/has a queue for 1,024 functions":                         "AfterFunc must call f once",
+	"silent/keeps the deadline by a timer of its own":                     "If ctx is done, the error must wrap",
+	"reopen/finds what was deleted":                                       "Delete removes key",
+	"shared-frame/masks in place":                                         "Once Send is called, frame is immutable",
+	"close-unblocks-recv/Recv says io.EOF or the like":                    "Once a link or a transport is closed",
+	"close-unblocks-recv/Close waits for Recv":                            "It must not wait for the peer",
+	"close-any-time/a second Close is an error":                           "Every call after the first must do nothing",
+	"closed-transport/Accept does not notice Close":                       "Closing the transport must unblock Accept",
+	"dial-silent/keeps the deadline by a timer of its own":                "An error wrapping ctx.Err()",
+	"backlog/forgets a link that it cannot queue":                         "Dial opens a link",
 }
 
 func TestStoreFaultsQuoteTheirRules(t *testing.T) {

@@ -137,21 +137,28 @@ func (c ClockCase) try(ct *clockTrial, timeout time.Duration) outcome {
 const bubbleTimeout = 10 * 365 * 24 * time.Hour
 
 const (
-	noLockRule  = "The clock must not hold any of its locks while f runs."
-	stoppedRule = "true: the timer was pending, and its function will not be called."
+	noLockRule     = "The clock must not hold any of its locks while f runs."
+	afterFuncRule  = "AfterFunc must call f once, as soon as d has elapsed, unless the returned timer is stopped or reset first."
+	noDelayRule    = "If d is zero or negative, f is due immediately."
+	onTimeRule     = "When f runs, Now must report the time at which f was due, or a later time."
+	rescheduleRule = "Reset schedules the function to run after d, whether or not the timer is pending."
+
+	// These are the outcomes of Stop and Reset.
+	stoppedRule   = "true: the timer was pending, and its function will not be called."
+	stopIdleRule  = "false: the timer was not pending, because it was already stopped or its function has been called."
+	replacedRule  = "true: the timer was pending, and the new call replaces the one that was scheduled."
+	resetIdleRule = "false: the timer was not pending. An earlier call of its function may still be running."
 )
 
 // ClockCases returns all cases of the clock suite.
 func ClockCases() []ClockCase {
 	return []ClockCase{
 		{"now", "Time must never go backward from one call to the next", tryNow},
-		{"after-func", "AfterFunc must call f once, as soon as d has elapsed, unless the returned timer is stopped or " +
-			"reset first.", tryAfterFunc},
+		{"after-func", afterFuncRule, tryAfterFunc},
 		{"longest", "AfterFunc must call f once, as soon as d has elapsed", tryLongest},
-		{"on-time", "When f runs, Now must report the time at which f was due, or a later time.", tryOnTime},
-		{"zero", "If d is zero or negative, f is due immediately.", func(tr *clockTrial) { tr.tryNoDelay(0) }},
-		{"negative", "If d is zero or negative, f is due immediately. When f runs, Now must report the time at which f " +
-			"was due, or a later time.",
+		{"on-time", onTimeRule, tryOnTime},
+		{"zero", noDelayRule, func(tr *clockTrial) { tr.tryNoDelay(0) }},
+		{"negative", noDelayRule + " " + onTimeRule,
 			func(tr *clockTrial) { tr.tryNoDelay(-1, -time.Hour, math.MinInt64) }},
 		{"not-inside", "AfterFunc and Reset must never call f directly, because their caller may hold a lock that f " +
 			"acquires.",
@@ -165,15 +172,13 @@ func ClockCases() []ClockCase {
 			"or the timer is stopped.",
 			tryThousandTimers},
 		{"stop", stoppedRule, tryStop},
-		{"stop-idle", "false: the timer was not pending, because it was already stopped or its function has been " +
-			"called.", tryStopIdle},
+		{"stop-idle", stopIdleRule, tryStopIdle},
 		{"stop-beside", stoppedRule, tryStopRace},
 		{"stop-does-not-wait", "Stop cancels the scheduled call. It must not wait for a function that is already " +
 			"running.", tryStopDoesNotWait},
-		{"reset", "true: the timer was pending, and the new call replaces the one that was scheduled.",
-			tryReset},
-		{"reset-idle", "Reset schedules the function to run after d, whether or not the timer is pending.", tryResetIdle},
-		{"reset-running", "false: the timer was not pending. An earlier call of its function may still be running.", tryResetRunning},
+		{"reset", replacedRule, tryReset},
+		{"reset-idle", rescheduleRule, tryResetIdle},
+		{"reset-running", resetIdleRule, tryResetRunning},
 		{"concurrent", "A Timer must be safe for concurrent use.", tryConcurrentTimers},
 		{"many-timers", "Once the time of a timer has passed, the clock must not retain it unless it is pending again.", tryManyTimers},
 		{monotonicCase, "A clock that follows the system's time must keep the monotonic reading of [time.Now]",
@@ -203,6 +208,7 @@ type modelTimer struct {
 	state   string        // "pending", "fired" or "stopped"
 	due     time.Duration // the value of trial.passed at which the timer is due
 	dueTime time.Time     // the clock's own time at which the timer is due
+	rule    string        // the rule that decides whether and when the function is called next
 	want    int           // number of calls expected so far
 
 	mu    sync.Mutex // guards the following fields
@@ -214,7 +220,7 @@ type modelTimer struct {
 // calls the functions in onFire.
 func (tr *clockTrial) startTimer(d time.Duration, onFire ...func()) *modelTimer {
 	t := &modelTimer{trial: tr, number: len(tr.timers) + 1}
-	t.expect(d)
+	t.expect(d, afterFuncRule)
 	t.Timer = tr.AfterFunc(d, func() {
 		now := tr.Now()
 		t.mu.Lock()
@@ -228,25 +234,32 @@ func (tr *clockTrial) startTimer(d time.Duration, onFire ...func()) *modelTimer 
 	return t
 }
 
-// expect records that the timer should now be pending and should fire after d.
-func (t *modelTimer) expect(d time.Duration) {
+// expect records that the timer should now be pending and should fire after d, as rule demands.
+func (t *modelTimer) expect(d time.Duration, rule string) {
+	t.rule = rule
+	if d <= 0 {
+		t.rule = noDelayRule
+	}
 	d = max(d, 0)
 	t.state, t.due, t.dueTime = "pending", t.trial.passed+min(d, math.MaxInt64-t.trial.passed), t.trial.Now().Add(d)
 }
 
 // stop calls Stop and checks its result against the model.
 func (t *modelTimer) stop() {
-	t.trial.must(wantResult(fmt.Sprintf("Stop of a timer that is %s", t.state), t.Stop(), t.state == "pending"))
+	t.trial.must(wantStop("a timer that is "+t.state, t.Stop(), t.state == "pending"))
 	if t.state == "pending" {
-		t.state = "stopped"
+		t.state, t.rule = "stopped", stoppedRule
 	}
 }
 
 // reset calls Reset and checks its result against the model.
 func (t *modelTimer) reset(d time.Duration) {
-	was := t.state
-	t.expect(d)
-	t.trial.must(wantResult(fmt.Sprintf("Reset(%v) of a timer that is %s", d, was), t.Reset(d), was == "pending"))
+	was, rule := t.state, rescheduleRule
+	if was == "pending" {
+		rule = replacedRule
+	}
+	t.expect(d, rule)
+	t.trial.must(wantReset(fmt.Sprintf("a timer that is %s, to %v,", was, d), t.Reset(d), was == "pending"))
 }
 
 // advanceClock moves the clock forward by d and checks that exactly the timers that were due have fired.
@@ -265,10 +278,12 @@ func (tr *clockTrial) check() {
 		calls, last := t.calls, t.last
 		t.mu.Unlock()
 		if calls != t.want {
+			tr.cite(t.rule)
 			tr.fatalf("the function of timer %d, which is %s and was due after %v, was called %d times, want %d after advancing the clock by %v",
 				t.number, t.state, t.due, calls, t.want, tr.passed)
 		}
 		if t.state == "fired" && last.Before(t.dueTime) {
+			tr.cite(onTimeRule)
 			tr.fatalf("in the function of timer %d, Now returned a time %v before the timer was due", t.number, t.dueTime.Sub(last))
 		}
 	}
@@ -299,11 +314,26 @@ func (tr *clockTrial) whileRunning(f func(t *modelTimer)) {
 	f(t)
 }
 
-func wantResult(call string, got, want bool) error {
-	if got != want {
-		return fmt.Errorf("%s returned %v, want %v", call, got, want)
+// wantStop checks the result of Stop on the described timer.
+func wantStop(timer string, got, want bool) error {
+	return wantResult("Stop of "+timer, got, want, stoppedRule, stopIdleRule)
+}
+
+// wantReset checks the result of Reset on the described timer.
+func wantReset(timer string, got, want bool) error {
+	return wantResult("Reset of "+timer, got, want, replacedRule, resetIdleRule)
+}
+
+// wantResult checks the result of a call. trueRule and falseRule say when the call returns each result.
+func wantResult(call string, got, want bool, trueRule, falseRule string) error {
+	if got == want {
+		return nil
 	}
-	return nil
+	rule := falseRule
+	if want {
+		rule = trueRule
+	}
+	return breaks(rule, fmt.Errorf("%s returned %v, want %v", call, got, want))
 }
 
 // wantCalls checks that a timer fired the right number of times after a Stop or Reset that returned wasPending. The

@@ -44,6 +44,7 @@ func tryNow(tr *clockTrial) {
 		before := tr.Now()
 		tr.move(d)
 		if passed := tr.Now().Sub(before); passed < d {
+			tr.cite("Now returns the current time.")
 			tr.fatalf("Now advanced by %v, want at least %v", passed, d)
 		}
 		tr.must(concurrently(often, often))
@@ -151,11 +152,11 @@ func tryCallsClock(tr *clockTrial) {
 			other := tr.AfterFunc(time.Hour, func() {})
 			tr.AfterFunc(0, func() { fresh.Add(1) })
 			results <- errors.Join(
-				wantResult("Stop of a function's own timer, in the function,", timer.Stop(), false),
-				wantResult("Reset of a function's own timer, in the function,", timer.Reset(time.Second), false),
-				wantResult("Stop of another timer, which has fired,", idle.Stop(), false),
-				wantResult("Reset of another timer, which is pending,", other.Reset(time.Minute), true),
-				wantResult("Stop of another timer, which is pending,", other.Stop(), true))
+				wantStop("a function's own timer, in the function,", timer.Stop(), false),
+				wantReset("a function's own timer, in the function,", timer.Reset(time.Second), false),
+				wantStop("another timer, which has fired,", idle.Stop(), false),
+				wantReset("another timer, which is pending,", other.Reset(time.Minute), true),
+				wantStop("another timer, which is pending,", other.Stop(), true))
 		})
 		made <- own
 		for d := step; calls.Load() < 10; d = time.Second {
@@ -163,13 +164,14 @@ func tryCallsClock(tr *clockTrial) {
 			tr.advanceClock(d)
 			tr.advanceClock(0)
 			if got, most := calls.Load()-before, int64(d/time.Second); got < 1 || got > most {
+				tr.cite(rescheduleRule)
 				tr.fatalf("a function that resets its timer to a second was called %d times in %v, want at least 1 and at most %d", got, d, most)
 			}
 		}
 		for range 10 {
 			tr.must(<-results)
 		}
-		tr.must(wantResult("Stop of a timer that its function has reset", own.Stop(), true))
+		tr.must(wantStop("a timer that its function has reset", own.Stop(), true))
 		tr.advanceClock(time.Hour)
 		if calls.Load() != 10 || fresh.Load() != 10 {
 			tr.fatalf("a function was called %d times, and the timers that it created fired %d times, want 10 each, even after Stop",
@@ -298,9 +300,9 @@ func tryStopRace(tr *clockTrial) {
 		for range i % 20 {
 			runtime.Gosched()
 		}
-		call, pending, again := "Stop", false, int64(0)
+		call, rule, pending, again := "Stop", stoppedRule, false, int64(0)
 		if i%2 == 0 {
-			call, pending, again = "Reset", timer.Reset(time.Hour), 1
+			call, rule, pending, again = "Reset", rescheduleRule, timer.Reset(time.Hour), 1
 		} else {
 			pending = timer.Stop()
 		}
@@ -308,7 +310,7 @@ func tryStopRace(tr *clockTrial) {
 			<-moving
 		}
 		tr.move(2 * time.Hour)
-		tr.must(wantCalls(call+", when the timer is about to fire or has fired,", pending, calls.Load(), again))
+		tr.mustFollow(rule, "when the timer is about to fire or has fired", wantCalls(call, pending, calls.Load(), again))
 	}
 }
 
@@ -382,10 +384,10 @@ func tryConcurrentTimers(tr *clockTrial) {
 				count(&own[i].untouched)
 				tr.Now()
 				if err := errors.Join(
-					wantResult("during concurrent calls, Reset of a pending timer", timer.Reset(2*time.Hour), true),
-					wantResult("during concurrent calls, Stop of a pending timer", timer.Stop(), true),
-					wantResult("during concurrent calls, Reset of a stopped timer", timer.Reset(time.Hour), false),
-					wantResult("during concurrent calls, Stop of a pending timer", other.Stop(), true),
+					wantReset("a pending timer, during concurrent calls,", timer.Reset(2*time.Hour), true),
+					wantStop("a pending timer, during concurrent calls,", timer.Stop(), true),
+					wantReset("a stopped timer, during concurrent calls,", timer.Reset(time.Hour), false),
+					wantStop("a pending timer, during concurrent calls,", other.Stop(), true),
 				); err != nil {
 					return err
 				}

@@ -64,6 +64,7 @@ func tryManyTimers(tr *clockTrial) {
 		}
 		tr.move(time.Second)
 		if got := int(calls.Load()); got != len(fired) {
+			tr.cite(afterFuncRule)
 			tr.fatalf("in bursts of %d timers, %d functions were called, want %d", size, got, len(fired))
 		}
 	}

@@ -211,5 +211,5 @@ func ExampleClockCase_Try() {
 	// Output:
 	// <nil>
 	// now: Now advanced by 0s, want at least 1ns
-	// rule: Time must never go backward from one call to the next
+	// rule: Now returns the current time.
 }

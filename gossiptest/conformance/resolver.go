@@ -178,8 +178,9 @@ const (
 
 	sharedResolverRule = "A Resolver must be safe for concurrent use, because several nodes may share it."
 
-	resolveEndsRule = "Resolve may block, for example on network I/O, but must return when ctx is done."
-	watchEndsRule   = "Watch watches the source until ctx is done, and must return then."
+	resolveEndsRule  = "Resolve may block, for example on network I/O, but must return when ctx is done."
+	contextErrorRule = "If ctx is done, the error must wrap ctx.Err()."
+	watchEndsRule    = "Watch watches the source until ctx is done, and must return then."
 )
 
 // resolverCases returns the cases, the most basic first; see runSuite.
@@ -195,7 +196,7 @@ func resolverCases() []ResolverCase {
 			nil, pages.tryAddressForms},
 		{"ended-context", "No addresses and an error: the lookup failed. If ctx is done, the error must wrap " +
 			"ctx.Err().", nil, tryResolveEnded},
-		{"context-ends", "If ctx is done, the error must wrap ctx.Err().", nil, tryResolveContextEnds},
+		{"context-ends", contextErrorRule, nil, tryResolveContextEnds},
 		{"silent", resolveEndsRule,
 			func(tr *resolverTrial) { tr.r = tr.harness.Silent(tr.t) }, tryResolveSilent},
 		{"failing", failedRule,
@@ -418,13 +419,15 @@ func tryResolveContextEnds(ctx context.Context, tr *resolverTrial) {
 func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 	check := func(ctx context.Context, want error) error {
 		addrs, err := tr.r.Resolve(ctx)
-		if ctx.Err() == nil && !errors.Is(err, want) {
+		deadline, hasDeadline := ctx.Deadline()
+		isDone := ctx.Err() != nil || hasDeadline && !time.Now().Before(deadline) // ctx may report its deadline late
+		if !isDone && !errors.Is(err, want) {
 			return fmt.Errorf("the resolver returned %s and error %v before its context was done, although its source never responds",
 				showAddrs(addrs), err)
 		}
 		if len(addrs) > 0 || !errors.Is(err, want) {
-			return fmt.Errorf("the resolver, when its context was done, returned %s and error %v, want no addresses and an error that wraps %v",
-				showAddrs(addrs), err, want)
+			return breaks(contextErrorRule, fmt.Errorf("the resolver, when its context was done, returned %s and error %v, "+
+				"want no addresses and an error that wraps %v", showAddrs(addrs), err, want))
 		}
 		return nil
 	}

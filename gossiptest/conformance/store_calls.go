@@ -234,7 +234,7 @@ func tryWaiting(ctx context.Context, tr *storeTrial) {
 			if ends.Err() == nil {
 				return fmt.Errorf("%s returned error %v without blocking, although the store came from StoreHarness.Waiting", c.name, err)
 			}
-			return wantContextError(ends, c.name+", when its context was done,", value, err)
+			return breaks(interruptedRule, wantContextError(ends, c.name+", when its context was done,", value, err))
 		})
 		tr.waitIdle(ctx)
 		cancel()

@@ -40,8 +40,8 @@ func (tr *storeTrial) checkFilled(ctx context.Context, prefix string, round int)
 	tr.mustAfter(prefix,
 		wantValue(ctx, tr.s, "empty", nil),
 		wantValue(ctx, tr.s, "large", testFrame(round, 5000+round)),
-		wantMissing(ctx, tr.s, "deleted"),
 		wantValue(ctx, tr.s, "deleted before", fmt.Append(nil, round)))
+	tr.mustFollow(deletedRule, prefix, wantMissing(ctx, tr.s, "deleted"))
 
 	m := model{"deleted": nil}
 	for _, key := range slices.Concat(storeKeys, []string{"empty", "large", "deleted before"}) {
@@ -89,7 +89,7 @@ func tryCrashAfterDelete(ctx context.Context, tr *storeTrial) {
 		tr.crash(ctx)
 		tr.must(deleteKey(ctx, tr.s, "key"))
 		tr.crash(ctx)
-		tr.mustAfter("after a crash", wantMissing(ctx, tr.s, "key"), wantValue(ctx, tr.s, "other", nil))
+		tr.mustAfter("after a crash", wantMissing(ctx, tr.s, "key"), breaks(durableRule, wantValue(ctx, tr.s, "other", nil)))
 	}
 }
 

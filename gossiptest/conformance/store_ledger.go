@@ -66,7 +66,7 @@ func (l ledger) check(key string, got []byte, err error) (wrong, failed error) {
 		return nil, nil
 	}
 
-	w := l[key]
+	w, isWritten := l[key]
 	want := showStored(w.stored)
 	if len(w.pending) > 0 {
 		want += " or " + showStored(w.pending[len(w.pending)-1])
@@ -74,7 +74,11 @@ func (l ledger) check(key string, got []byte, err error) (wrong, failed error) {
 	if len(w.pending) > 1 {
 		want += " or the result of another failed write"
 	}
-	return fmt.Errorf("a Get of %s returned %s and error %v, want %s", showKey(key), showValue(got), err, want), nil
+	wrong = fmt.Errorf("a Get of %s returned %s and error %v, want %s", showKey(key), showValue(got), err, want)
+	if isWritten && w.stored == nil && len(w.pending) == 0 { // the last write was a Delete that has succeeded
+		wrong = breaks(deletedRule, wrong)
+	}
+	return wrong, nil
 }
 
 func showStored(value []byte) string {

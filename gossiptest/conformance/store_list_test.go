@@ -231,7 +231,7 @@ var brokenLists = []brokenList{
 		return editing(func(_ *baseDisk, keys []string) []string { shared = append(shared[:0], keys...); return shared })(d)
 	}},
 	{"ended-context", "lists nothing", "If ctx is already done", hidingFailure},
-	{"waiting", "hides the error of the context in List", "If ctx is canceled", func(d *baseDisk) brokenStore {
+	{"waiting", "hides the error of the context in List", "If ctx interrupted the call", func(d *baseDisk) brokenStore {
 		wait := func(ctx context.Context) error { <-ctx.Done(); return nil }
 		s := withStore(baseStore{d}, wait)
 		s.list = func(ctx context.Context, _ string) ([]string, error) { return nil, wait(ctx) }

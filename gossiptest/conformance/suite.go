@@ -200,12 +200,26 @@ func (tr *trial) mustAfter(circumstances string, errs ...error) {
 	}
 }
 
+// A violation is an error that breaks a particular rule, in whichever case it occurs. If violations are nested, a failure
+// quotes the outermost one.
+type violation struct {
+	error
+	rule string
+}
+
+func (v violation) Unwrap() error { return v.error }
+
+// breaks returns err as a violation of rule, or nil if err is nil.
+func breaks(rule string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return violation{err, rule}
+}
+
 // mustFollow is like trial.mustAfter for a check of another rule than that of the case.
 func (tr *trial) mustFollow(rule, circumstances string, errs ...error) {
-	if errors.Join(errs...) != nil {
-		tr.cite(rule)
-	}
-	tr.mustAfter(circumstances, errs...)
+	tr.mustAfter(circumstances, breaks(rule, errors.Join(errs...)))
 }
 
 func (tr *trial) fatalf(format string, args ...any) { tr.must(fmt.Errorf(format, args...)) }
@@ -296,7 +310,9 @@ func (tr *trial) failure(name string, err error) error {
 			return fmt.Errorf("%s: %w\nrule: %s", name, cause, rule)
 		}
 	}
-	return fmt.Errorf("%s: %w\nrule: %s", name, err, tr.cited())
+	broken := violation{rule: tr.cited()}
+	errors.As(err, &broken)
+	return fmt.Errorf("%s: %w\nrule: %s", name, err, broken.rule)
 }
 
 // hang returns the error for a hung case, including the stacks of the calls that do not return.

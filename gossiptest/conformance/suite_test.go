@@ -40,6 +40,9 @@ func testBroken[C, B any](t *testing.T, cases []C, caseName func(C) string, brok
 			if !strings.HasPrefix(first, caughtBy+": ") || !strings.Contains(err.Error(), "\nrule: ") {
 				t.Errorf("caught, but the error does not begin with the name of the case, or has no rule: %s", first)
 			}
+			if rule, ok := otherRules[caughtBy+"/"+how]; ok && !strings.Contains(err.Error(), "\nrule: "+rule) {
+				t.Errorf("caught, but want a rule that begins with %q", rule)
+			}
 			t.Log(first)
 		})
 	}

@@ -215,6 +215,10 @@ const (
 
 	promptCloseRule = "It must not wait for the peer, for frames in flight, which may be lost, or for the Send and " +
 		"Recv calls that it unblocks."
+	closeErrorRule      = "An error that says which resource could not be released."
+	minLimitRule        = "Each transport chooses and documents a maximum frame size. It must be at least 64 KiB (65,536 bytes)"
+	endedRule           = "After Recv returns an error, every later Send and Recv must return ErrClosed."
+	dialContextRule     = "An error wrapping ctx.Err(): ctx was done before or during the call."
 	failureReleasesRule = "A dial or an incoming connection that fails must release what it has acquired."
 )
 
@@ -258,7 +262,7 @@ func transportCases() []TransportCase {
 			"after Close.", 3, tryAddresses},
 		{"names", "Names returns all of the peer's authenticated names, starting with Peer().Identity. It returns no " +
 			"names if the peer was not authenticated. Names must not block and must always return the same list.", 2, tryNames},
-		{"dial-context", "An error wrapping ctx.Err(): ctx was done before or during the call. If the peer has already " +
+		{"dial-context", dialContextRule + " If the peer has already " +
 			"accepted the link, the link must be closed.", 2, tryDialContext},
 		{"dial-silent", dialEndsRule, 1, tryDialSilent},
 		{"dial-nobody", "An error wrapping neither ctx.Err() nor ErrClosed: the peer is unreachable or refused the " +
@@ -393,12 +397,19 @@ type direction struct{ from, to transport.Link }
 func bothWays(d, a transport.Link) []direction { return []direction{{d, a}, {a, d}} }
 
 // wantClosed returns an error unless err wraps transport.ErrClosed. The call argument names the call that returned
-// err.
+// err. A call that has failed with another error has noticed the close, so it breaks only the rule about that error.
 func wantClosed(call string, err error) error {
-	if errors.Is(err, transport.ErrClosed) {
+	switch {
+	case errors.Is(err, transport.ErrClosed):
 		return nil
+	case errors.As(err, new(wrongFrameError)): // the errors of the suite's own checks are not results of the call
+		return breaks(intactRule, err)
+	case errors.Is(err, errNeverBlocks):
+		return fmt.Errorf("%s has not failed: %w", call, err)
+	case err == nil:
+		return fmt.Errorf("%s returned no error, want one that wraps ErrClosed", call)
 	}
-	return fmt.Errorf("%s returned error %v, want one that wraps ErrClosed", call, err)
+	return breaks(errClosedRule, fmt.Errorf("%s returned error %v, want one that wraps ErrClosed", call, err))
 }
 
 // testFrame returns a frame of n bytes whose contents depend on number.
@@ -436,7 +447,7 @@ func sendFrames(l transport.Link, frames ...[]byte) error {
 	for i, f := range frames {
 		err := l.Send(f)
 		if errors.Is(err, transport.ErrFrameTooLarge) && len(f) <= minFrameLimit {
-			err = fmt.Errorf("%w (every transport must support frames of %d bytes)", err, minFrameLimit)
+			err = breaks(minLimitRule, fmt.Errorf("%w (every transport must support frames of %d bytes)", err, minFrameLimit))
 		}
 		if err != nil {
 			return fmt.Errorf("Link.Send of frame %d, %d bytes: %w", i, len(f), err)
@@ -471,8 +482,17 @@ func recvFrames(l transport.Link, want ...[]byte) error {
 // pass sends frames on one end of a link and concurrently checks that they arrive at the other end.
 func pass(from, to transport.Link, frames ...[]byte) error {
 	return concurrently(
-		func() error { return sendFrames(from, frames...) },
+		func() error { return sendFrames(from, cloneFrames(frames)...) },
 		func() error { return recvFrames(to, frames...) })
+}
+
+// cloneFrames returns copies of frames to send. If a link modified the frames that the receiver expects, the case would blame
+// their delivery. The shared-frame case finds that fault.
+func cloneFrames(frames [][]byte) (clones [][]byte) {
+	for _, f := range frames {
+		clones = append(clones, slices.Clone(f))
+	}
+	return clones
 }
 
 // exchange checks that a link is open by sending a frame in each direction.
@@ -491,7 +511,7 @@ func closeAll[C io.Closer](all ...C) error {
 	var errs []error
 	for _, c := range all {
 		if err := c.Close(); err != nil {
-			errs = append(errs, fmt.Errorf("calling Close: %w", err))
+			errs = append(errs, breaks(closeErrorRule, fmt.Errorf("calling Close: %w", err)))
 		}
 	}
 	return errors.Join(errs...)
@@ -515,8 +535,10 @@ func flood(l transport.Link, stop <-chan struct{}) error {
 			return err
 		}
 	}
-	return errors.New("Link.Send accepted 256 MiB without blocking, although the peer did not call Recv")
+	return errNeverBlocks
 }
+
+var errNeverBlocks = errors.New("Link.Send accepted 256 MiB without blocking, although the peer did not call Recv")
 
 const (
 	minFrameLimit  = 1 << 16 // frame size in bytes that every transport must support

@@ -232,6 +232,7 @@ func tryBacklog(ctx context.Context, tr *transportTrial) {
 			go func() { echo(l); l.Close() }()
 		}
 	}()
+	tr.cite(dialRule) // the transport has not used its right to refuse these links
 	for _, r := range results {
 		tr.mustAfter("on a link that was dialed before the peer called Accept", <-r)
 	}

@@ -21,8 +21,8 @@ func tryFrames(ctx context.Context, tr *transportTrial) {
 		back = append(back, testFrame(-i, sizes[i%len(sizes)]))
 	}
 	tr.must(concurrently(
-		func() error { return sendFrames(d, there...) },
-		func() error { return sendFrames(a, back...) },
+		func() error { return sendFrames(d, cloneFrames(there)...) },
+		func() error { return sendFrames(a, cloneFrames(back)...) },
 		func() error { return recvFrames(a, there...) },
 		func() error { return recvFrames(d, back...) },
 	))
@@ -303,6 +303,11 @@ func wantEnded(end string, l transport.Link) error {
 	return nil
 }
 
+// closeBlocked closes the end with the given index, while calls on the link are blocked.
+func (tr *transportTrial) closeBlocked(ends []transport.Link, closer int) {
+	tr.under(promptCloseRule, func() { tr.mustAfter("at "+endNames[closer], closeAll(ends[closer])) })
+}
+
 func tryCloseRecv(ctx context.Context, tr *transportTrial) {
 	for closer := range 2 {
 		d, a := tr.pair(ctx, 0, 1)
@@ -312,12 +317,10 @@ func tryCloseRecv(ctx context.Context, tr *transportTrial) {
 			receiving = append(receiving, background(func() error { _, err := l.Recv(); return err }))
 		}
 		tr.waitIdle(ctx)
-		tr.mustAfter("at "+endNames[closer], closeAll(ends[closer]))
+		tr.closeBlocked(ends, closer)
 		for i, r := range receiving {
 			tr.must(wantClosed(fmt.Sprintf("Recv at %s, after Close at %s,", endNames[i], endNames[closer]), <-r))
-			tr.under("After Recv returns an error, every later Send and Recv must return ErrClosed.", func() {
-				tr.must(wantEnded(endNames[i], ends[i]))
-			})
+			tr.under(endedRule, func() { tr.must(wantEnded(endNames[i], ends[i])) })
 		}
 	}
 }
@@ -329,10 +332,12 @@ func tryCloseSend(ctx context.Context, tr *transportTrial) {
 			ends := []transport.Link{d, a}
 			flooding := background(func() error { return flood(ends[sender], nil) })
 			tr.waitIdle(ctx)
-			tr.mustAfter("at "+endNames[closer], closeAll(ends[closer]))
+			tr.closeBlocked(ends, closer)
 			call := fmt.Sprintf("Send at %s, after Close at %s,", endNames[sender], endNames[closer])
 			tr.must(wantClosed(call, <-flooding))
-			tr.must(wantClosed(call, ends[sender].Send(nil)))
+			tr.under("After Send returns ErrClosed, every later Send must do so too", func() {
+				tr.must(wantClosed(call, ends[sender].Send(nil)))
+			})
 		}
 	}
 }
@@ -352,13 +357,18 @@ func tryClosedLink(ctx context.Context, tr *transportTrial) {
 		if _, err := far.Recv(); err == nil {
 			tr.fatalf("at the end that was closed, Send sent a frame")
 		}
-		tr.must(wantEnded("the far end", far))
+		tr.under(endedRule, func() { tr.must(wantEnded("the far end", far)) })
 	}
 }
 
 // tryCloseAnyTime calls Peer and Close concurrently while Send and Recv are running at both ends of a link.
 func tryCloseAnyTime(ctx context.Context, tr *transportTrial) {
+	const repeatRule = "Every call after the first must do nothing and return nil."
 	d, a := tr.pair(ctx, 0, 1)
+	tr.must(closeAll(d, a))
+	tr.mustFollow(repeatRule, "on a repeated call", closeAll(d, a))
+
+	d, a = tr.pair(ctx, 0, 1)
 	var busy sync.WaitGroup // done once frames have arrived at both ends
 	busy.Add(2)
 	var calls []func() error
@@ -367,14 +377,14 @@ func tryCloseAnyTime(ctx context.Context, tr *transportTrial) {
 			busy.Wait()
 			l.Peer()
 			defer l.Peer()
-			return closeAll(l)
+			return breaks(tr.cited(), closeAll(l)) // the calls have succeeded one at a time
 		}
 		calls = append(calls, closing, closing,
 			func() error { return wantClosed("Send", sendNumbers(l)) },
 			func() error { return wantClosed("Recv", recvNumbers(l, busy.Done)) })
 	}
 	tr.must(concurrently(calls...))
-	tr.mustAfter("on a repeated call", closeAll(d, a))
+	tr.mustFollow(repeatRule, "on a repeated call", closeAll(d, a))
 	tr.must(wantEnded(endNames[0], d), wantEnded(endNames[1], a))
 }
 

@@ -193,6 +193,7 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 	tr.waitIdle(ctx)
 	cancel()
 	if err := tr.awaitCanceled(ctx, "Dial", dialEndsRule, dialing); !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
+		tr.cite(dialContextRule)
 		tr.fatalf("Dial, when its context was done, returned %v, want an error that wraps context.Canceled and not ErrClosed", err)
 	}
 	// Repeat to catch a race: code inside the transport, such as a socket with the same deadline as the context,
@@ -202,6 +203,7 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 		err := <-dial(dctx)
 		cancel()
 		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, transport.ErrClosed) {
+			tr.cite(dialContextRule)
 			tr.fatalf("Dial, when its deadline passed, returned %v, want an error that wraps context.DeadlineExceeded "+
 				"and not ErrClosed (a dialer may report the deadline a moment before ctx.Err does)", err)
 		}
@@ -260,6 +262,7 @@ func tryDialNobody(ctx context.Context, tr *transportTrial) {
 			return
 		}
 	}
+	tr.cite(dialContextRule)
 	tr.fatalf("Dial of an unreachable peer, when its context was canceled, returned %v, want an error that wraps context.Canceled", err)
 }
 
@@ -269,16 +272,19 @@ func tryClosedTransport(ctx context.Context, tr *transportTrial) {
 	tr.waitIdle(ctx)
 	closing := func() error { return closeAll(t) }
 	const closeRule = "nil: the transport is closed. Every call after the first must only wait for the first call to finish, and return nil."
+	const dialClosedRule = "An error wrapping ErrClosed: this transport was closed before or during the call."
 	tr.mustFollow(closeRule, "in concurrent calls", concurrently(closing, closing, closing))
-	tr.must(wantClosed("Accept, when its transport was closed,", <-accepting))
+	tr.under("Closing the transport must unblock Accept.", func() {
+		tr.must(wantClosed("Accept, when its transport was closed,", <-accepting))
+	})
 	for range 2 {
 		_, err := t.Accept()
 		tr.must(wantClosed("Accept of a closed transport", err))
-		tr.under("An error wrapping ErrClosed: this transport was closed before or during the call.", func() {
+		tr.under(dialClosedRule, func() {
 			_, err := t.Dial(ctx, other)
-			tr.must(wantClosed("Dial of a closed transport", err))
+			tr.must(breaks(dialClosedRule, wantClosed("Dial of a closed transport", err)))
 		})
-		tr.under(closeRule, func() { tr.mustAfter("on a repeated call", closeAll(t)) })
+		tr.under(closeRule, func() { tr.mustFollow(closeRule, "on a repeated call", closeAll(t)) })
 	}
 }
 

@@ -243,8 +243,8 @@ func (tr *outageTrial) awaitSettled(ctx context.Context, limit time.Duration, wa
 	for ; sleep(ctx, tick); limit -= tick {
 		i := slices.IndexFunc(wanted, func(l *trackedLink) bool { return !l.isSettled() })
 		for _, l := range all {
-			if v := l.violation.Load(); v != nil {
-				tr.mustFollow(v.rule, "on "+l.what+" that went through an outage", v.err)
+			if err := l.violation.Load(); err != nil {
+				tr.mustAfter("on "+l.what+" that went through an outage", *err)
 			}
 		}
 		tr.progress.note()
@@ -264,7 +264,7 @@ type trackedLink struct {
 	dialed, accepted transport.Link
 	ways             [2]trackedWay
 	hasEnded         atomic.Bool // an end has returned ErrClosed; the other end need not learn of that
-	violation        atomic.Pointer[violation]
+	violation        atomic.Pointer[error]
 }
 
 // A trackedWay counts the frames in one direction of a trackedLink.
@@ -272,12 +272,6 @@ type trackedWay struct {
 	begun, arrived atomic.Int64
 	sendingSince   atomic.Pointer[time.Time] // the start of the Send in progress, or nil
 	expected       int64                     // accessed only by the case's goroutine
-}
-
-// A violation is an error with the rule that it breaks.
-type violation struct {
-	rule string
-	err  error
 }
 
 // track opens a link and sends on it until ctx is done. Each end calls hold before its first Recv, and pace before each Send.
@@ -324,8 +318,8 @@ func (l *trackedLink) receive(end transport.Link, way *trackedWay) {
 			return
 		}
 		if err := sameFrame(fmt.Sprint("frame ", i), f, numberedFrame(i)); err != nil {
-			err = fmt.Errorf("Link.Recv returned %s, but the link must close or resume without a gap: %w", showValue(f), err)
-			l.violation.CompareAndSwap(nil, &violation{noGapsRule, err})
+			err = breaks(noGapsRule, fmt.Errorf("Link.Recv returned %s, but the link must close or resume without a gap: %w", showValue(f), err))
+			l.violation.CompareAndSwap(nil, &err)
 			return
 		}
 		way.arrived.Add(1)
@@ -335,7 +329,7 @@ func (l *trackedLink) receive(end transport.Link, way *trackedWay) {
 // end records the error with which the named call has failed.
 func (l *trackedLink) end(call string, err error) {
 	if err := wantClosed(call, err); err != nil {
-		l.violation.CompareAndSwap(nil, &violation{errClosedRule, err})
+		l.violation.CompareAndSwap(nil, &err)
 	}
 	l.hasEnded.Store(true)
 }
