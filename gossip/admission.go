@@ -8,6 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -78,6 +79,11 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	}
 
 	const method = "Admission.NodeID"
+	if g.cfg.Admission.NodeID != nil {
+		call := &stalls.Activity{Name: method, Hint: "no peer is admitted until the function returns; make it answer without blocking"}
+		g.stalls.Begin(call)
+		defer g.stalls.End(call)
+	}
 	err := callout.ErrGoexit
 	defer func() {
 		if err == nil {

@@ -192,7 +192,10 @@ func (l *loop) handleMessages() (left []message) {
 func (l *loop) takeBatch() []message {
 	done := l.now().Mono
 	batch := l.inbox.take()
-	now := l.now().Mono
+	reading, behind := l.clock.Read()
+	now := reading.Mono
+	l.checkClock(behind)
+	l.stalls.Tick(now)
 	l.batchSince = l.batchTakenAt
 	if l.batchTakenAt == 0 || now-done > int64(time.Millisecond) {
 		l.batchSince = now
@@ -372,7 +375,7 @@ func (l *loop) stop(left []message) error {
 }
 
 func (l *loop) hungError(names string) error {
-	return fmt.Errorf("gossip: shutdown timed out after %v waiting for %s", l.cfg.Timers.Shutdown, names)
+	return fmt.Errorf("gossip: shutdown timed out after %v waiting for %s%s", l.cfg.Timers.Shutdown, names, hintForHung(names))
 }
 
 // discard releases the resources of a message that the loop will not handle because it has exited.

@@ -17,7 +17,7 @@ import (
 // are dropped and counted in [Stats.EventsDropped].
 //
 // The node logs a panic or a call of runtime.Goexit in an Observer or in the Logger. If the Logger cannot log its own
-// failure, the node writes that once to standard error.
+// failure, or is stuck for half a minute, the node writes that once to standard error. It logs an Observer that is stuck.
 type Observer struct {
 	// LinkUp is called when a link to a peer has been admitted by both ends.
 	LinkUp func(Peer)

@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 )
 
 // An env holds what nearly every part of a node uses: its configuration, ID, clock and counters, and the inbox of its
@@ -22,6 +23,7 @@ type env struct {
 	clock  jobs.Clock
 	inbox  *inbox
 	stats  counters
+	stalls *stalls.Watchdog // nil without a Logger
 
 	transport remote.Transport // every dial and accept goes through this, and not through cfg.Transport
 

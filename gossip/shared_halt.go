@@ -24,6 +24,7 @@ func (g *Gossip) releaseCallers() {
 // markStopped ends the watches and the waits for a state of the node.
 func (g *Gossip) markStopped() {
 	g.stopping.Store(true)
+	g.stalls.Close()
 	g.closeStopped.Do(func() { close(g.stopped) })
 }
 

@@ -36,6 +36,7 @@ func (g *Gossip) initHook() {
 		Scheduler:  g.sched,
 		Recorder:   recorder,
 		Goroutines: &g.goroutines,
+		Stalls:     g.stalls,
 		Abandon:    g.abandon,
 		ExpectRun:  func() { g.called.Store(true) },
 

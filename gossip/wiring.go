@@ -30,6 +30,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 		Post:      g.inbox.call,
 		Group:     &g.goroutines,
 		Scheduler: g.sched,
+		Stalls:    g.stalls,
 		Shutdown:  g.cfg.Timers.Shutdown,
 	})
 	log := nodelog.New(nodelog.Config{

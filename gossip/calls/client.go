@@ -283,7 +283,7 @@ func (e *Endpoint) startLocal(k *call, from Caller, method string, request []byt
 	k.sent, e.local[j] = true, struct{}{}
 	k.abandon = func() {
 		delete(e.local, j)
-		j.cancel(context.Canceled)
+		e.abort(j, context.Canceled)
 	}
 	if e.admit(j, uint64(len(request)), true) {
 		e.dispatch(j, from, bytes.Clone(request))

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -92,7 +93,7 @@ func (e *Endpoint) Handle(method string, h Handler, opts *Options) error {
 	case e.handlers[method] != nil:
 		err = fmt.Errorf("%w: the method already has a handler", gossip.ErrConfig)
 	default:
-		e.handlers[method] = &handler{f: h, goroutine: fmt.Sprintf("call handler %q", method),
+		e.handlers[method] = &handler{f: h, goroutine: fmt.Sprintf("%s%q", hook.HandlerPrefix, method),
 			maxSize: o.sizeLimit(), limit: limit}
 		e.methods.reserve(method, e.handlers)
 		return nil
@@ -119,6 +120,9 @@ type job struct {
 	handler  *handler  // set by admit
 	holds    bool      // whether hold has been called without release
 
+	isRunning bool             // whether the goroutine of the handler has been started, and is not done
+	overrun   *stalls.Activity // is in progress if the handler is running although its caller is gone; otherwise nil
+
 	// Only for a call from another member.
 	lane            *lane
 	response        message // has its ID from the start
@@ -127,6 +131,24 @@ type job struct {
 
 func newJob(method string, limit int, deadline time.Time) *job {
 	return &job{cancel: func(error) {}, method: method, limit: limit, deadline: deadline}
+}
+
+// abort cancels j, whose caller has given up or is gone. A handler may take as long as its caller waits, but one that goes on
+// long afterward is reported as stuck.
+func (e *Endpoint) abort(j *job, cause error) {
+	j.cancel(cause)
+	if j.isRunning && j.overrun == nil {
+		j.overrun = &stalls.Activity{Name: j.handler.goroutine, Hint: "the request was canceled, but still counts toward " +
+			"Options.MaxConcurrent, and Shutdown waits for it; make the handler return when its context is done"}
+		e.node.Stalls.Begin(j.overrun)
+	}
+}
+
+// endRun records that the goroutine of j is done with the handler.
+func (e *Endpoint) endRun(j *job) {
+	j.handler.running--
+	j.isRunning = false
+	e.node.Stalls.End(j.overrun)
 }
 
 // hold counts j toward Options.MaxConcurrent while a payload of the given size is in transfer, if the size exceeds
@@ -151,7 +173,7 @@ func (c *conn) receiveRequest(m wire.Call) error {
 	case m.Kind == wire.CallCancel:
 		// Respond now, because the handler may ignore its context, and the request occupies one of the caller's slots.
 		if j := c.jobs[m.ID]; j != nil {
-			j.cancel(context.Canceled)
+			c.e.abort(j, context.Canceled)
 			j.respond(wire.CallCanceled, nil)
 		}
 		return nil
@@ -283,6 +305,7 @@ func (e *Endpoint) dispatch(j *job, from Caller, request []byte) {
 		j.respond(wire.CallStopping, nil)
 		return
 	}
+	j.isRunning = true
 	h.running++
 	e.stats.Running++
 }
@@ -301,7 +324,7 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 	if ctx.Err() != nil { // the caller has given up, or is about to
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		h.running--
+		e.endRun(j)
 		e.stats.Running--
 		if e.stopped {
 			j.respond(wire.CallStopping, nil)
@@ -330,7 +353,7 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 		}
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		h.running--
+		e.endRun(j)
 		e.countHandled(ctx, j.method, kind, payload, began)
 		j.cancel(nil)
 		if !late {

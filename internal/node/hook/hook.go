@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -20,6 +21,9 @@ const BucketsMethod = "ratelimit.buckets"
 
 // NoticeSuffix turns the key of a rate limiter's reports into the key of the notice that it writes when its node stops.
 const NoticeSuffix = ":stopping"
+
+// HandlerPrefix begins the name of each goroutine that runs a call handler.
+const HandlerPrefix = "call handler "
 
 // ErrLoss is wrapped by the error of grapevine.Node.Close if nothing has failed, except that writes may be lost.
 var ErrLoss = errors.New("writes may be lost")
@@ -59,6 +63,7 @@ type Node struct {
 	Scheduler  simhook.Scheduler // nil outside a simulation
 	Recorder   simhook.Recorder  // nil outside a simulation
 	Goroutines *tasks.Group      // the goroutines that Run waits for
+	Stalls     *stalls.Watchdog  // nil if the node has no Logger
 
 	// Name and Transport are those of the node's Config. They let package gossiptest find the network of a node that a
 	// test has created itself.

@@ -26,12 +26,21 @@ type Clock struct {
 // Now returns the current monotonic and wall time. The monotonic time starts at 1, because the core treats 0 as
 // "never", and is never earlier than LastStep.
 func (c *Clock) Now() core.Now {
+	now, _ := c.Read()
+	return now
+}
+
+// Read is like Now, but also returns how far Source is behind LastStep, or 0. Only the event loop can rely on that result,
+// because another goroutine may be delayed between the two readings.
+func (c *Clock) Read() (now core.Now, behind time.Duration) {
 	if c.Times != nil {
 		mono, wall := c.Times.Times()
-		return core.Now{Mono: max(1, mono, c.LastStep()), Wall: wall}
+		return core.Now{Mono: max(1, mono, c.LastStep()), Wall: wall}, 0
 	}
 	t := c.Source.Now()
-	return core.Now{Mono: max(1+int64(t.Sub(c.Epoch)), c.LastStep()), Wall: t.UnixNano()}
+	mono := 1 + int64(t.Sub(c.Epoch))
+	now = core.Now{Mono: max(mono, c.LastStep()), Wall: t.UnixNano()}
+	return now, time.Duration(now.Mono - mono)
 }
 
 // LastStep returns the monotonic time of the latest input to the core. It is cheaper than Now.

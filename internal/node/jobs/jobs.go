@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
@@ -20,6 +21,7 @@ type Config struct {
 	Post      func(func())      // queues a function to run on the loop, unless that has exited; safe for concurrent use
 	Group     *tasks.Group      // tracks the goroutines, so that the node can wait for them at shutdown
 	Scheduler simhook.Scheduler // starts the goroutines in a simulation; otherwise nil
+	Stalls    *stalls.Watchdog  // reports the calls of the application that do not return; may be nil
 	Shutdown  time.Duration     // the time limit of the node's shutdown
 }
 

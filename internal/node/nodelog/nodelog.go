@@ -135,7 +135,7 @@ const maxQueuedEvents = 1024
 type Config struct {
 	Logger  *slog.Logger // nil if nothing is logged
 	Jobs    *jobs.Runner
-	Self    func() Peer    // returns the current ID and name of the local node
+	Self    func() Peer    // returns the current ID and name of the local node; safe for concurrent use
 	Dropped *atomic.Uint64 // counts the events that are lost because a queue is full or a handler panics
 
 	// IsLimit reports whether the error of an event, which may be nil, says that a limit is reached. That is one
@@ -155,12 +155,14 @@ type Log struct {
 	limiter  limiter // rate limit for the Logger; the Observer is not limited
 	armed    bool    // whether a timer is set for the limiter's next deadline
 
-	hasUsedStderr atomic.Bool // set by the goroutine of the Logger
+	hasUsedStderr atomic.Bool // see reportLoss
 }
 
 // New returns an empty Log.
 func New(cfg Config) *Log {
-	return &Log{cfg: cfg, logger: sink{name: "Logger"}, observer: sink{name: "Observer"}}
+	l := &Log{cfg: cfg}
+	l.initSinks()
+	return l
 }
 
 // HasLogger reports whether there is a Logger. Without one, work that only leads to log lines can be skipped.

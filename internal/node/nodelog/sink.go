@@ -6,7 +6,10 @@ import (
 	"os"
 
 	"github.com/grapevine-go/grapevine/internal/callout"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 )
+
+const loggerMethod = "the Handler of Config.Logger"
 
 // A Call is a call of the application's Logger or Observer.
 type Call struct {
@@ -18,7 +21,7 @@ type Call struct {
 
 // callOf returns the call that logs e.
 func (l *Log) callOf(e *Event) Call {
-	return Call{Method: "the Handler of Config.Logger", Func: func() { e.log(l.cfg.Logger) }, event: e}
+	return Call{Method: loggerMethod, Func: func() { e.log(l.cfg.Logger) }, event: e}
 }
 
 // A sink is the queue of calls to the Logger or to the Observer. The loop appends to queue, and hands the
@@ -29,6 +32,29 @@ type sink struct {
 	batch []Call
 	next  int // index in batch of the next call to make
 	busy  bool
+
+	activity stalls.Activity // is in progress while busy is true
+}
+
+// initSinks names the sinks, and says how each is reported if it is stuck.
+func (l *Log) initSinks() {
+	l.observer.name = "Observer"
+	l.observer.activity.Name = "Config.Observer"
+	l.observer.activity.Hint = "the Observer gets no further events, and they are dropped once its queue is full; " +
+		"move work that blocks to another goroutine"
+
+	l.logger.name = "Logger"
+	l.logger.activity.Name = loggerMethod
+	l.logger.activity.Tell = func() {
+		go l.reportLoss(l.cfg.Self(), callout.Mistake(loggerMethod, "is stuck")) // standard error may be what blocks the Logger
+	}
+}
+
+// reportLoss writes to standard error that the Logger of the node self does not work, unless it has done so before.
+func (l *Log) reportLoss(self Peer, err error) {
+	if !l.hasUsedStderr.Swap(true) {
+		fmt.Fprintf(os.Stderr, "gossip: the log of %v is being lost: %v\n", self, err)
+	}
 }
 
 func (l *Log) queueCall(s *sink, call Call) {
@@ -59,14 +85,17 @@ func (l *Log) startSink(s *sink) {
 		return
 	}
 	s.busy = true
+	l.cfg.Jobs.Stalls.Begin(&s.activity)
 	l.cfg.Jobs.Background(s.name, func() error {
 		for s.next < len(s.batch) {
 			s.next++
+			l.cfg.Jobs.Stalls.Step(&s.activity)
 			l.deliver(s.batch[s.next-1])
 		}
 		return nil
 	}, func(error) {
 		s.busy = false
+		l.cfg.Jobs.Stalls.End(&s.activity)
 		l.startSink(s)
 	})
 }
@@ -88,9 +117,7 @@ func (l *Log) deliver(call Call) {
 		case !call.event.isAboutLogger:
 			e.Text, e.isAboutLogger = "Logger panicked", true
 		default:
-			if !l.hasUsedStderr.Swap(true) {
-				fmt.Fprintf(os.Stderr, "gossip: the log of %v is being lost: %v\n", call.event.self, err)
-			}
+			l.reportLoss(call.event.self, err)
 			return
 		}
 		l.cfg.Jobs.Post(func() { l.Report(e) })

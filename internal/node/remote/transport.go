@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/grapevine-go/grapevine/internal/callout"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -14,10 +15,14 @@ type Transport struct {
 
 	// Report receives each mistake of the transport or of one of its links, with the address of the peer if that is known.
 	Report func(peer transport.Addr, mistake error)
+
+	// Stalls reports a dial that outlasts its context. It may be nil.
+	Stalls *stalls.Watchdog
 }
 
 // Dial is like transport.Transport.Dial.
 func (t Transport) Dial(ctx context.Context, to transport.Addr) (*Link, error) {
+	defer t.Stalls.AfterDone(ctx, "Transport.Dial")()
 	report := func(err error) { t.Report(to, err) }
 	return open("Transport.Dial", report, func() (transport.Link, error) { return t.Plugin.Dial(ctx, to) })
 }

@@ -235,6 +235,7 @@ func (r *Finder) call(s *resolverState) {
 	var addrs []transport.Addr
 	r.cfg.Jobs.Call(s.name, "Resolver.Resolve", func() (err error) {
 		defer cancel()
+		defer r.cfg.Jobs.Stalls.AfterDone(ctx, "Resolver.Resolve of "+s.name)()
 		addrs, err = s.resolver.Resolve(ctx)
 		return err
 	}, func(err error) {

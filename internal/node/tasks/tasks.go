@@ -77,7 +77,7 @@ func (g *Group) Wait(expired <-chan struct{}) (running string) {
 	case <-idle:
 	case <-expired:
 	}
-	return g.names()
+	return g.Names("")
 }
 
 // IsRunning reports whether a goroutine with the given name is running.
@@ -87,15 +87,18 @@ func (g *Group) IsRunning(name string) bool {
 	return g.running[name] > 0
 }
 
-// names returns the names of the running goroutines, sorted and separated by commas. If several goroutines have the
-// same name, the name appears once, followed by their number in parentheses:
+// Names returns the names of the running goroutines that begin with prefix, sorted and separated by commas. If several
+// goroutines have the same name, the name appears once, followed by their number in parentheses:
 //
 //	callback "a", dial 10.0.0.1:7946 (2)
-func (g *Group) names() string {
+func (g *Group) Names(prefix string) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var names []string
 	for _, name := range slices.Sorted(maps.Keys(g.running)) {
+		if !strings.HasPrefix(name, prefix) {
+			continue
+		}
 		if n := g.running[name]; n > 1 {
 			name = fmt.Sprintf("%s (%d)", name, n)
 		}

@@ -9,10 +9,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 )
 
-// Config holds the dependencies that all watches of a node share. Every field is required, and must be safe for
-// concurrent use. A Config must not change after it has been passed to [New].
+// Config holds the dependencies that all watches of a node share. Every field but Stalls is required, and must be
+// safe for concurrent use. A Config must not change after it has been passed to [New].
 type Config struct {
 	// Clock supplies the time at which an event is queued.
 	Clock *jobs.Clock
@@ -35,6 +36,9 @@ type Config struct {
 
 	// Report logs an event. Workers call it, because they may not use LoopConfig.Log.
 	Report func(nodelog.Event)
+
+	// Stalls reports a callback that does not return, and a consumer that holds up a Sync call. It may be nil.
+	Stalls *stalls.Watchdog
 
 	// Gate is called each time a waiting consumer wakes up, with the Name and Ticket of its watch. In a simulation, it
 	// blocks until the scheduler lets the consumer continue. Otherwise it does nothing.

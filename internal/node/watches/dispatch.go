@@ -153,6 +153,7 @@ func (d *Dispatcher) startWorker(w *Watch) {
 	}
 
 	w.isBusy = true
+	w.cfg.Stalls.Begin(w.activity)
 	d.cfg.Jobs.Spawn(w.opts.Name, func() {
 		defer d.cfg.Jobs.Post(w.onWorkerExit)
 		w.runCallback()
@@ -191,6 +192,7 @@ func (w *Watch) runCallback() {
 // callback that called runtime.Goexit is reported as a panic.
 func (d *Dispatcher) workerExited(w *Watch) {
 	w.isBusy = false
+	w.cfg.Stalls.End(w.activity)
 	if w.isCalling {
 		w.isCalling = false
 		w.cfg.Counters.Panics.Add(1)

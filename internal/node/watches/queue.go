@@ -6,6 +6,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 )
 
 // A watchQueue buffers events between the loop, which produces them, and the consumer of one watch or callback.
@@ -20,6 +21,10 @@ type watchQueue struct {
 	opts  Options
 	wake  chan struct{} // signaled when an event may be available
 	syncs []*syncCall   // Sync calls that are waiting for this consumer; owned by the loop
+
+	// activity is in progress while a callback has a worker, or while a Sync call waits for any other consumer. A consumer that
+	// nobody waits for may be as slow as it likes. The field is nil if Sync calls ignore the consumer and it is no callback.
+	activity *stalls.Activity
 
 	mu         sync.Mutex  // guards the fields below; release it with the method unlock
 	isMarked   bool        // whether the mark of Options.Mark was delivered; written only by the consumer
@@ -161,6 +166,9 @@ func (w *watchQueue) TakeBatch(add func(Item)) (isBatch bool) {
 func (w *watchQueue) acknowledge() {
 	w.isHandling = false
 	w.current = queuedEvent{}
+	if w.activity != nil {
+		w.cfg.Stalls.Step(w.activity)
+	}
 
 	for _, s := range w.barriers {
 		w.syncReached(s)
@@ -217,6 +225,13 @@ func (w *watchQueue) skips(n *queuedEvent) bool {
 
 // isPending reports whether the consumer has queued events or is still handling one. The caller must hold w.mu.
 func (w *watchQueue) isPending() bool { return w.isHandling || w.replay.size+w.live.size > 0 }
+
+// HoldsUpSync reports whether a Sync call would have to wait for the consumer to handle an event. Any goroutine may call it.
+func (w *watchQueue) HoldsUpSync() bool {
+	w.mu.Lock()
+	defer w.unlock()
+	return w.opts.Sync && w.ready && w.isPending()
+}
 
 // WaitingSince returns the monotonic time at which the oldest unhandled event was queued, or 0 if there is no such
 // event. For a callback, an event is unhandled until the call returns; for a watch, until the consumer takes it.

@@ -35,6 +35,7 @@ func (d *Dispatcher) Await(abandoned *atomic.Bool, done func()) (pending bool) {
 	for i := len(d.unsettled) - 1; i >= 0; i-- {
 		w := d.unsettled[i]
 		isSettled := w.await(call)
+		w.watchSyncs()
 		if isSettled {
 			d.settle(w)
 		}
@@ -122,4 +123,17 @@ func (w *watchQueue) finishSyncs(s *syncCall) {
 		other.finish()
 		return true
 	})
+	w.watchSyncs()
+}
+
+// watchSyncs has the consumer watched for as long as Sync calls wait for it. It runs on the loop after w.syncs has changed. A
+// callback is watched whenever it has a worker.
+func (w *watchQueue) watchSyncs() {
+	switch {
+	case w.opts.Callback != nil:
+	case len(w.syncs) > 0:
+		w.cfg.Stalls.Begin(w.activity)
+	default:
+		w.cfg.Stalls.End(w.activity)
+	}
 }

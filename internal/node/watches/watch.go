@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/stalls"
 )
 
 // An Item is an event in the form in which a consumer takes it. Its Record is shared, and must not be modified. The
@@ -38,7 +39,22 @@ func New(cfg *Config, opts Options) *Watch {
 		cfg:  cfg,
 		opts: opts,
 		wake: make(chan struct{}, 1),
+
+		activity: activityOf(&opts),
 	}}
+}
+
+// activityOf returns the value of watchQueue.activity.
+func activityOf(opts *Options) *stalls.Activity {
+	switch {
+	case opts.Callback != nil:
+		return &stalls.Activity{Name: opts.Name, Hint: "the callback gets no further changes, and Sync and WaitReady wait for it; " +
+			"do not call those, WaitJoined or Node.Join from a callback, and move work that blocks to another goroutine"}
+	case opts.Sync:
+		return &stalls.Activity{Name: opts.Name, Hint: "Sync and WaitReady wait for the consumer of a watch with WatchOptions.Sync; " +
+			"keep iterating, and do not call those from the loop, or else clear the option"}
+	}
+	return nil
 }
 
 // Name returns Options.Name. Any goroutine may call it.
