@@ -55,6 +55,12 @@ func (p *guideProcess) stop(t *testing.T) {
 	}
 }
 
+func (p *guideProcess) kill(t *testing.T) {
+	t.Helper()
+	check(t, p.cmd.Process.Kill())
+	_ = p.cmd.Wait() // reports the signal
+}
+
 // request returns an error unless the response has the given status, and contains text.
 func (p *guideProcess) request(method, path string, status int, text string) error {
 	req, err := http.NewRequest(method, "http://"+p.addr+path, nil)
@@ -100,34 +106,83 @@ func TestGuideWorkers(t *testing.T) {
 	second.stop(t)
 }
 
+// A settingsNode is the name and the directory of a process of the program "settings".
+type settingsNode struct{ name, dir string }
+
+func (n settingsNode) start(t *testing.T, program string, s *server) *guideProcess {
+	t.Helper()
+	return startGuideProgram(t, program, s, "NODE_NAME="+n.name, "DATA_DIR="+n.dir)
+}
+
+// bootstrapSettings starts two nodes, bootstraps the first, and waits until both are ready.
+func bootstrapSettings(t *testing.T, program string, s *server, a, b settingsNode) (first, second *guideProcess) {
+	t.Helper()
+	first, second = a.start(t, program, s), b.start(t, program, s)
+	first.awaitProbe(t, http.StatusServiceUnavailable, "only others that are waiting too")
+	check(t, first.request("POST", "/ready?bootstrap", http.StatusAccepted, ""))
+	first.awaitProbe(t, http.StatusOK, "")
+	second.awaitProbe(t, http.StatusOK, "")
+	return first, second
+}
+
+func (p *guideProcess) wantColor(t *testing.T, color string) {
+	t.Helper()
+	p.awaitProbe(t, http.StatusOK, "")
+	check(t, p.request("GET", "/settings/color", http.StatusOK, color))
+}
+
 func TestGuideSettings(t *testing.T) {
 	s := startServer(t, kindRedis)
 	program := buildGuideProgram(t, "settings")
-	withDisk := []string{"NODE_NAME=keeper", "DATA_DIR=" + t.TempDir()}
-	wantSetting := func(p *guideProcess) {
-		t.Helper()
-		p.awaitProbe(t, http.StatusOK, "")
-		check(t, p.request("GET", "/settings/color", http.StatusOK, "green"))
-	}
+	newNode := func(t *testing.T, name string) settingsNode { return settingsNode{name, t.TempDir()} }
 
-	// The first deployment.
-	old := startGuideProgram(t, program, s)
-	old.awaitProbe(t, http.StatusServiceUnavailable, "waiting for another node to appear on the broker")
-	check(t, old.request("POST", "/ready?bootstrap", http.StatusAccepted, ""))
-	old.awaitProbe(t, http.StatusOK, "")
-	check(t, old.request("PUT", "/settings/color?value=green", http.StatusOK, "green"))
+	t.Run("deploys", func(t *testing.T) {
+		a, b := bootstrapSettings(t, program, s, newNode(t, "a"), newNode(t, "b"))
+		check(t, a.request("PUT", "/settings/color?value=green", http.StatusOK, "green"))
 
-	// A rolling update.
-	keeper := startGuideProgram(t, program, s, withDisk...)
-	wantSetting(keeper)
-	old.stop(t)
+		// A rolling update.
+		keeper := newNode(t, "c")
+		c := keeper.start(t, program, s)
+		c.wantColor(t, "green")
+		a.stop(t)
+		b.stop(t)
 
-	// The return from zero nodes. The node that is bootstrapped has no disk.
-	keeper.stop(t)
-	keeper = startGuideProgram(t, program, s, withDisk...)
-	other := startGuideProgram(t, program, s)
-	other.awaitProbe(t, http.StatusServiceUnavailable, "only others that are waiting too")
-	check(t, other.request("POST", "/ready?bootstrap", http.StatusAccepted, ""))
-	wantSetting(other)
-	wantSetting(keeper)
+		// The return from zero nodes. The node that is bootstrapped has an empty disk.
+		c.stop(t)
+		d, c := bootstrapSettings(t, program, s, newNode(t, "d"), keeper)
+		d.wantColor(t, "green")
+		c.wantColor(t, "green")
+	})
+
+	t.Run("all nodes crash after a write", func(t *testing.T) {
+		nodeA, nodeB := newNode(t, "a"), newNode(t, "b")
+		a, b := bootstrapSettings(t, program, s, nodeA, nodeB)
+		for _, color := range []string{"red", "green"} { // the node may store the first write without delay
+			check(t, a.request("PUT", "/settings/color?value="+color, http.StatusOK, color))
+		}
+		a.kill(t)
+		b.kill(t)
+		a, b = bootstrapSettings(t, program, s, nodeA, nodeB)
+		a.wantColor(t, "green")
+		b.wantColor(t, "green")
+	})
+
+	// The loss of one machine would lose such a write.
+	t.Run("a write that reaches no other node is not confirmed", func(t *testing.T) {
+		a, _ := bootstrapSettings(t, program, s, newNode(t, "a"), newNode(t, "b"))
+		check(t, a.request("PUT", "/settings/color?value=green", http.StatusOK, "green"))
+		s.kill()
+		a.wantColor(t, "green")
+		check(t, a.request("PUT", "/settings/color?value=red", http.StatusServiceUnavailable, ""))
+	})
+
+	t.Run("a node needs a disk", func(t *testing.T) {
+		p := startGuideProgram(t, program, s, "NODE_NAME=a")
+		eventually(t, func() error {
+			if !strings.Contains(p.output.String(), "DATA_DIR") {
+				return fmt.Errorf("the program does not ask for DATA_DIR:\n%s", &p.output)
+			}
+			return nil
+		})
+	})
 }

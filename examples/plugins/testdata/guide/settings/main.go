@@ -31,6 +31,10 @@ func main() {
 	}
 	keys, err := transport.NewKeyring([]byte(os.Getenv("GOSSIP_KEY")))
 	check(err)
+	name, dir := os.Getenv("NODE_NAME"), os.Getenv("DATA_DIR")
+	if name == "" || dir == "" {
+		log.Fatal("set NODE_NAME and DATA_DIR") // a directory belongs to one name
+	}
 	private, err := net.Listen("tcp", cmp.Or(os.Getenv("LISTEN"), "127.0.0.1:9090"))
 	check(err)
 
@@ -39,10 +43,10 @@ func main() {
 		&streamtransport.Options{TLS: keys.TLS()})
 	check(err)
 	var server http.Server
-	cfg := grapevine.Config{
+	node, err := grapevine.Start(ctx, grapevine.Config{ // returns once the node has the cluster's data
 		Cluster:   "settings",
-		Name:      cmp.Or(os.Getenv("NODE_NAME"), inbox), // a directory belongs to one name
-		Dir:       os.Getenv("DATA_DIR"),
+		Name:      name,
+		Dir:       dir,
 		Transport: links,
 		Seeds:     []string{"redis:*"},
 		WaitReady: true,
@@ -52,11 +56,7 @@ func main() {
 			go server.Serve(private)
 			return nil
 		},
-	}
-	if cfg.Dir != "" {
-		cfg.Persist = []string{"setting:"}
-	}
-	node, err := grapevine.Start(ctx, cfg) // returns once the node has the cluster's data
+	})
 	check(err)
 
 	go func() { <-node.Done(); stop() }() // if the node fails, Shutdown returns the reason
@@ -72,7 +72,10 @@ func settings(node *grapevine.Node) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		key, err := "setting:"+r.PathValue("name"), node.CheckReady()
 		if err == nil && r.Method == http.MethodPut {
-			err = node.Put(r.Context(), key, []byte(r.FormValue("value")), nil)
+			ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
+			defer cancel()
+			durable := &gossip.WriteOptions{Stored: true, Replicas: 1} // waits for this node's disk, and for another node
+			err = node.Put(ctx, key, []byte(r.FormValue("value")), durable)
 		}
 		var value []byte
 		if err == nil {
