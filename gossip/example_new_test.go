@@ -43,7 +43,6 @@ func runNode(ctx context.Context, name, listen, dir string, key []byte, seeds []
 		Resolvers: resolvers,      // without any, the node waits to be dialed
 		Clock:     clock.System(), // the default
 		Store:     store,          // without one, nothing is persisted
-		KeepInfos: []string{"flag:"},
 	})
 	if err != nil {
 		return errors.Join(err, tr.Close())
@@ -51,7 +50,7 @@ func runNode(ctx context.Context, name, listen, dir string, key []byte, seeds []
 	background := context.WithoutCancel(ctx) // canceling Start's context would stop the node without leaving
 	stop := g.Start(background)
 	defer func() { err = errors.Join(err, stop()) }()
-	if _, err := g.WaitJoined(ctx); err != nil { // waits for the cluster's entries, unless the node is alone
+	if err := g.WaitReady(ctx); err != nil { // waits for the cluster's entries
 		return err
 	}
 	err = serve(g)

@@ -35,8 +35,11 @@ func ExampleGossip_WaitRevision() {
 			return err
 		}
 		revision, err := node.Revision(ctx, key) // After Put or Delete. The client sends the header back.
+		if err != nil {
+			return err
+		}
 		w.Header().Set("Revision", revision)
-		return err
+		return nil
 	}
 	read := func(ctx context.Context, node *gossip.Gossip, r *http.Request, key string) ([]byte, error) {
 		if revision := r.Header.Get("Revision"); revision != "" { // On any node. Give ctx a deadline.
