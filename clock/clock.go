@@ -16,8 +16,11 @@ import (
 // Clock tells the time and schedules function calls. A Clock must be safe for concurrent use.
 //
 // A node calls its Clock and the Clock's timers directly from its event loop. A slow method therefore delays the whole
-// node, including its heartbeats. The node does not recover from a panic in a method or from a nil Timer, and it spins if
-// AfterFunc calls its function directly. If a method calls runtime.Goexit on the event loop, as a mock does, the node stops.
+// node, including its heartbeats, and one that blocks hangs it. A panic in a method, or a nil Timer, crashes the process. The node
+// spins if AfterFunc calls its function directly. If a method calls runtime.Goexit on the event loop, as a mock does, the node stops.
+//
+// A clock that only a test advances should implement [Manual]. A wrapper must pass on what the plugin that it wraps knows, for
+// example with an Unwrap method. For a clock, that means Manual.
 type Clock interface {
 	// Now returns the current time. It must not block. Time must never go backward from one call to the next, as
 	// measured by [time.Time.Before] and [time.Time.Sub]. Those methods use the monotonic reading if there is one,
@@ -75,7 +78,7 @@ func System() Clock { return From(time.Now, time.AfterFunc) }
 //	clock.From(time.Now, time.AfterFunc)
 //	clock.From(c.Now, c.AfterFunc) // any c with these two methods
 //
-// A fake clock also needs to implement [Manual], and not all of them satisfy the contract; docs/plugins.md says which work.
+// Not every fake clock satisfies the contract; "A clock" in docs/plugins.md says which work.
 func From[T Timer](now func() time.Time, afterFunc func(time.Duration, func()) T) Clock {
 	return from[T]{now, afterFunc}
 }

@@ -11,7 +11,8 @@ import (
 // package gossiptest implements it, and so does the result of [Wrap] for a Mock.
 //
 // By default, a node with a Manual clock does not delay frames in order to batch them, because the delay would last
-// until the test advances the clock. Writes therefore reach the node's peers while the clock stands still.
+// until the test advances the clock. Writes therefore reach the node's peers while the clock stands still, and
+// grapevine.Start returns without waiting to join. With a fake clock that is not Manual, both wait until the test advances it.
 //
 // In a test, move a Manual clock with gossiptest.Advance, which waits for the nodes to react.
 //

@@ -42,17 +42,26 @@ import (
 // has therefore gone backward. A Resolver must be safe for concurrent use, because several nodes may share it.
 //
 // A resolver should list instances that are not ready or not healthy yet. A node becomes ready only after it has found
-// its peers, so a cluster whose instances all start together would otherwise never form.
+// its peers, so a cluster whose instances all start together would otherwise never form. So do not use a filter such as
+// Consul's "passing".
+//
+// A resolver should read its token or certificate again for each lookup, or when the source rejects it, because credentials
+// are rotated while the node runs.
 //
 // The node backs off after an error. A resolver that retries by itself, in Resolve or in Watch, should back off
 // exponentially, or every node floods a source that is already failing.
+//
+// A wrapper must pass on what the plugin that it wraps knows, for example with an Unwrap method. That means its Watch (see
+// [Watcher]), the server names of its addresses, and a [LookupError].
 type Resolver interface {
 	// Resolve returns the addresses at which peers may currently be found. The node tries them in its own order,
 	// and ignores duplicates and its own address. Not every address has to be reachable. An address that the node's
 	// transport cannot dial, such as one for another network, only costs a failed attempt. The caller owns the
 	// returned slice, and may retain or modify it.
 	//
-	// A TCP address must have the form that net.Dial accepts, with brackets around an IPv6 address.
+	// A TCP address must have the form that net.Dial accepts, with brackets around an IPv6 address. A resolver that turns a
+	// host name into IP addresses should record the name with [transport.Addr.WithServerName], so that TLS verifies the peer's
+	// certificate against that name.
 	//
 	// Resolve may block, for example on network I/O, but must return when ctx is done. The context applies only to
 	// the call: its end must not affect later calls. A call must release what it has acquired, whether or not it
@@ -66,8 +75,13 @@ type Resolver interface {
 	//      reports the error, continues with its other resolvers, and retries this one later. The error may wrap a
 	//      [LookupError] with host names for the node to dial unresolved.
 	//
+	// The node takes any result without an error for the whole list. While its source fails, a resolver must therefore return
+	// an error or a correct result from its cache, and never an empty or truncated list. If the source returns its list in pages,
+	// cache the list and its version together, and only once all pages have arrived. After a failure, start at the first page.
+	//
 	// A resolver with several sources must return partial results instead of an error as long as at least one
-	// source responds.
+	// source responds. Give each source its own timeout. Otherwise a silent one hides all others, because the node cancels the
+	// whole lookup when its own timeout expires.
 	Resolve(ctx context.Context) ([]transport.Addr, error)
 }
 

@@ -22,10 +22,16 @@
 //
 // # Wrappers
 //
-// [Wrap] wraps the links of a transport, and loses nothing. A wrapper that you write by hand should have a method
+// A wrapper must pass on what the plugin that it wraps knows, for example with an Unwrap method. That means every field of
+// [Peer], and every optional interface except [Batcher] and [Copier], on which only speed depends. [Wrap] does so for you.
+//
+// A struct that embeds an interface hides all other methods of the value. So give a wrapper that you write by hand a method
 // "Unwrap() Transport" or "Unwrap() Link" that returns what it wraps. The node follows those methods to find the optional
-// interfaces that describe a transport or a link, and uses the outermost implementation. It never does so for [Batcher] and
-// [Copier], so no frame bypasses a wrapper.
+// interfaces, and uses the outermost implementation of each. It logs a warning at its start if a wrapper hides one.
+//
+// The node never follows Unwrap for Batcher and Copier, so no frame bypasses a wrapper. For the same reason, embed [Link],
+// and neither a larger interface nor a concrete type. Otherwise the wrapper inherits SendBatch, whose frames bypass its
+// Send, or CopiesFrames, although it may retain frames.
 package transport
 
 import (
@@ -53,13 +59,15 @@ var (
 
 // Peer describes the remote side of a link.
 type Peer struct {
-	// Addr is the remote address of the connection, for use in logs. It is never the zero Addr. Do not dial it: for
-	// an accepted link, it may be an ephemeral port or the address of a load balancer.
+	// Addr is the remote address of the connection, for use in logs. It is never the zero Addr. On a link between two
+	// transports, it is not the address of the local one. Do not dial it: for an accepted link, it may be an ephemeral
+	// port or the address of a load balancer.
 	Addr Addr
 
 	// Identity is the peer's authenticated name, in a format that the transport documents. It is empty if the
 	// transport did not authenticate the peer. If the peer has several names, Identity is the first one, and
-	// [Names] returns all of them.
+	// [Names] returns all of them. The names must be known before the first frame, because the node then decides whether
+	// to admit the peer.
 	Identity string
 
 	// Plaintext reports that the link is neither encrypted nor authenticated although the transport has credentials,
@@ -78,16 +86,17 @@ type Peer struct {
 // A frame is a sequence of bytes. It may be empty, and nil counts as an empty frame. Each frame must arrive intact,
 // as a single frame, exactly once, and in the order in which it was sent. While the link is open, no frame may be
 // lost. If the link closes, the last frames may be lost, but the frames that do arrive must be a prefix of those
-// sent, with no gaps. Frames must arrive however the network splits, joins or briefly delays their bytes.
+// sent, with no gaps. Frames must arrive however the network splits, joins or briefly delays their bytes. A frame must
+// not wait for a later one to be sent.
 //
 // Each transport chooses and documents a maximum frame size. It must be at least 64 KiB (65,536 bytes), and the
 // same for all of the transport's links.
 //
 // # Concurrency
 //
-// A link must support one Send and one Recv running concurrently, on any goroutines. Peer and Close must be safe to
-// call at any time from multiple goroutines. Links must be independent: a link whose peer stops reading must not
-// delay any other link, even between the same two transports.
+// A link must support one Send and one Recv running concurrently, on any goroutines. A blocked Send must delay neither
+// Recv nor Peer. Peer and Close must be safe to call at any time from multiple goroutines. Links must be independent: a link
+// whose peer stops reading must not delay any other link, even between the same two transports.
 //
 // # Closing
 //
@@ -113,8 +122,9 @@ type Peer struct {
 // The caller must call Close on every link, even one that has already failed or that the peer has closed.
 type Link interface {
 	// Send sends a frame. A link must limit how much data it buffers for a peer that is not receiving. At that
-	// limit, Send must block until the peer receives or the link closes. Closing either side of the link, or either
-	// transport, must unblock Send. A nil error does not mean that the frame has arrived.
+	// limit, Send must block until the peer receives or the link closes. The limit must be less than 256 MiB. Closing either
+	// side of the link, or either transport, must unblock Send. That holds even if neither side calls Recv. A nil error does
+	// not mean that the frame has arrived.
 	//
 	// Once Send is called, frame is immutable: the caller, the link and the receiver must not modify it. The link
 	// may therefore retain frame indefinitely or pass the same slice to the receiver, and the caller may send it on
@@ -146,7 +156,7 @@ type Link interface {
 
 	// Close closes the link. It must not wait for the peer, for frames in flight, which may be lost, or for the
 	// Send and Recv calls that it unblocks. Closing a link must release what it holds, so that a transport can open
-	// any number of links in turn.
+	// any number of links in turn. The transport must not keep the garbage collector from freeing a closed link.
 	//
 	// Close has two outcomes:
 	//   1. nil: the link is closed. Every call after the first must do nothing and return nil.
@@ -158,8 +168,7 @@ type Link interface {
 // retain any part of a frame after Send returns nil. The node then reuses its frame buffer, which is faster than
 // allocating a new one for each frame.
 //
-// A wrapper that retains frames must not be a Copier. To avoid inheriting CopiesFrames by accident, embed the Link
-// interface instead of the wrapped link's concrete type.
+// A wrapper that retains frames must not be a Copier.
 type Copier interface {
 	Link
 
@@ -180,6 +189,7 @@ type Batcher interface {
 
 // Named is an optional interface for a [Link] whose peer may have several authenticated names, such as the DNS
 // names in a certificate. Also set AllNames in its [Peer], so that the names survive a wrapper without an Unwrap method.
+// With neither, the peer has only the name in Peer().Identity.
 type Named interface {
 	Link
 
@@ -219,7 +229,8 @@ func namesBehind(l Link, peer Peer) []string {
 type Transport interface {
 	// Addr returns the address that peers dial to reach this transport. This is the advertised address, which may
 	// differ from the listening address. Addr must not block, must not return the zero Addr, and must always return
-	// the same value, even after Close.
+	// the same value, even after Close. The address must differ from that of every other transport, and must not be a
+	// wildcard such as "0.0.0.0:7946", which other machines cannot dial.
 	Addr() Addr
 
 	// Dial opens a link to the transport whose Addr is to. The peer's Accept must return the other side of the link
@@ -231,11 +242,13 @@ type Transport interface {
 	// deadline, although a transport may also have its own timeout.
 	//
 	// A Dial that is blocked or has failed must not delay or prevent other links. Dial must succeed again once a peer
-	// that was unreachable, or has restarted, accepts links.
+	// that was unreachable, or has restarted, accepts links. That includes a lost connection to a broker, however long
+	// the outage has lasted.
 	//
 	// A transport that keeps a connection for later links should send keepalives on it, and discard it within 20 seconds
 	// if the peer stops responding. The node closes a silent link and dials again, which does not help if the new link
-	// uses the same dead connection. The conformance suite enforces this if its harness connects through conformance.Proxy.
+	// uses a connection that a NAT or firewall has dropped. TCP keepalives are not enough, because a proxy answers them,
+	// and because the kernel sends none while data is unacknowledged.
 	//
 	// Dial has four outcomes:
 	//   1. A link and a nil error. The caller owns the link and must close it. A transport that cannot tell
@@ -245,7 +258,8 @@ type Transport interface {
 	//      net.Dialer, notices the deadline slightly before ctx does.
 	//   3. An error wrapping ErrClosed: this transport was closed before or during the call.
 	//   4. An error wrapping neither ctx.Err() nor ErrClosed: the peer is unreachable or refused the link, or the
-	//      transport cannot dial the address, such as the zero Addr.
+	//      transport cannot dial the address, such as the zero Addr. Dialing the zero Addr must fail without waiting
+	//      for ctx.
 	//
 	// With every error, the returned link must be nil.
 	Dial(ctx context.Context, to Addr) (Link, error)
@@ -255,7 +269,7 @@ type Transport interface {
 	// A problem with one incoming connection, such as a failed handshake or a peer that disconnects, must not make
 	// Accept fail or delay other connections. Accept must also retry after temporary errors, such as running out of
 	// file descriptors, instead of returning them. A transport may limit the number of links that are waiting to be
-	// accepted, and refuse further ones.
+	// accepted, and refuse further ones. Each link that waits must be either returned by Accept or closed.
 	//
 	// Accept has two outcomes:
 	//   1. A link and a nil error. The caller owns the link and must close it. The peer may already have closed its
@@ -265,7 +279,8 @@ type Transport interface {
 	Accept() (Link, error)
 
 	// Close closes the transport and all of its links: dialed links, accepted links, and links that are still
-	// waiting to be accepted. It must unblock every Dial, Accept, Send and Recv, and must not wait for any peer.
+	// waiting to be accepted. It must unblock every Dial, Accept, Send and Recv, and must not wait for any peer. It
+	// must not affect the links between other transports.
 	//
 	// When Close returns, every goroutine that the transport or its links started must have exited or be about to
 	// exit; none may still be blocked. Close must release the resources that the transport owns. A resource that
@@ -279,7 +294,8 @@ type Transport interface {
 }
 
 // Refuser is an optional interface for a [Transport] that reports the incoming connections it rejects, for example
-// because of a bad certificate. Without it, the node neither logs nor counts those connections.
+// because of a bad certificate. Without it, the node neither logs nor counts those connections. Package msgtransport also
+// reports an outage of its broker in this way.
 type Refuser interface {
 	Transport
 

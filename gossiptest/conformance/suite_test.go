@@ -67,16 +67,7 @@ func inBubble(t *testing.T, f func(t *testing.T) error) (err error) {
 // cases are unique.
 func testRules[C any](t *testing.T, file string, cases []C, of func(C) (name, rule string)) {
 	t.Helper()
-	source, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var contract strings.Builder
-	for line := range strings.Lines(string(source)) {
-		if comment, ok := strings.CutPrefix(strings.TrimSpace(line), "//"); ok {
-			contract.WriteString(strings.Join(strings.Fields(comment), " ") + " ")
-		}
-	}
+	contract := commentsOf(t, file)
 	seen := map[string]bool{}
 	for _, c := range cases {
 		name, rule := of(c)
@@ -84,7 +75,7 @@ func testRules[C any](t *testing.T, file string, cases []C, of func(C) (name, ru
 			t.Errorf("two cases are named %s", name)
 		}
 		seen[name] = true
-		if rule == "" || !strings.Contains(contract.String(), rule) {
+		if rule == "" || !strings.Contains(contract, rule) {
 			t.Errorf("rule of %s is not in the contract: %s", name, rule)
 		}
 	}

@@ -26,7 +26,7 @@ type TransportHarness struct {
 	// so they must exit when the transports are closed, and so must the sockets that it opens.
 	//
 	// A transport on an application's own port borrows a server that outlives it. Start 15 servers before the suite,
-	// because n is at most 15, and let New mount a transport on each. docs/plugins.md has an example.
+	// because n is at most 15, and let New mount a transport on each, as upgradeHarness in plugins_test.go does.
 	//
 	// A transport over a broker should connect to the address that [Proxy] returns.
 	New func(t *testing.T, n int) []transport.Transport

@@ -19,6 +19,13 @@ const (
 )
 
 // A Broker describes how to reach a message broker. It may be shared by any number of transports.
+//
+// Choose the broker's cheapest kind of delivery, without acknowledgments or persistence, and let the client buffer nothing while it is
+// disconnected. A work queue works too, if its messages expire. If clusters share a broker, put the cluster's name into the subjects.
+//
+// If the broker requires acknowledgments, raise the client's prefetch or in-flight limit to 1,000 messages or more. With a limit
+// of one, which is the default of some clients, a node receives one message in each round trip. It then falls behind and suspects
+// live members. The conformance suite does not find this, because it adds no latency to a broker.
 type Broker struct {
 	// Connect opens a new connection to the broker, and subscribes to inbox. It is required. The transport calls it again
 	// whenever a connection stops working, so turn off the client's own reconnection.
@@ -41,7 +48,7 @@ type Broker struct {
 
 	// MaxMessage is the size in bytes of the largest message that Publish can send, from 512 bytes to 16 MiB. Zero means
 	// 32 KiB. It does not limit frames or entries, which the transport splits. A size above 128 KiB is no faster. Every node must
-	// be able to receive the largest size that any node has set.
+	// be able to receive the largest size that any node has set. Only [Listen] checks that a binary message of this size gets through.
 	MaxMessage int
 }
 
@@ -60,7 +67,8 @@ type Conn interface {
 	// log, return it from every later call.
 	//
 	// The transport publishes to its own inbox at least every 20 seconds. If a server can become a replica that keeps its
-	// clients, check its role in those calls, and return an error to leave it.
+	// clients, check its role in those calls and in Connect, and return an error to leave it. After a failover, the messages of
+	// such clients still come back to them, but reach no one on the new primary.
 	Publish(inbox string, message []byte) error
 
 	// Close releases the connection. The transport calls it once, possibly during Publish, which it should unblock. Its

@@ -33,6 +33,27 @@
 // If you have no CA, use shared keys instead; see [transport.Keyring]. To turn TLS on or off in a running cluster, see
 // Options.AllowPlaintext.
 //
+// # Connections of your own
+//
+// With Options.Listener and Options.Dialer, the transport runs on any kind of connection, and adds the framing, the handshake
+// and TLS. It satisfies the contract of package transport only if the connections follow these rules:
+//
+//   - Close returns nil immediately, even if the peer closed the connection first or is not reading. It unblocks Read and
+//     Write, and releases any underlying resource, such as a session or a goroutine.
+//   - Close ends both directions at both ends: the peer's Read and Write return errors, including a Write that is blocked by
+//     flow control. Many stream multiplexers close only the sending direction, so reset the stream or close its session. Data
+//     that has not been delivered may be discarded.
+//   - Write blocks when the peer stops reading, without delaying any other connection.
+//   - Read blocks until it has data or an error. After 100 results with neither, the transport closes the connection.
+//   - SetDeadline returns nil, but does not have to do anything. RemoteAddr may return nil.
+//   - A handshake that sets a deadline on the connection clears that deadline when it is complete.
+//   - The listener's Accept does not read from a connection, because one idle client would then block all peers.
+//   - Closing the listener unblocks Accept, and closes the connections that Accept has not returned.
+//   - Canceling the Dialer's context aborts the dial and its handshake, but does not close a connection that the Dialer has
+//     already returned. If the handshake takes no context, use [context.AfterFunc] to close the connection while it is running.
+//   - A Dialer that pools connections, as with a stream multiplexer, sends the keepalives that the method Dial of
+//     [transport.Transport] describes.
+//
 // # Limits
 //
 // At most 256 incoming connections can be in their handshake, and a new one closes the oldest. At most 64 links can

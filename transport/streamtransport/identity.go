@@ -13,7 +13,8 @@ import (
 
 // Authenticated is an optional interface for the connections of [Options.Listener] and [Options.Dialer]. A
 // connection that is already secure, such as a QUIC stream or an SSH channel, implements it to report who the peer
-// is, so that gossip.Admission can check the peer. It is ignored if [Options.TLS] is set.
+// is, so that gossip.Admission can check the peer. Implement it on both the dialed and the accepted connections. Without it,
+// the peer has no names. It is ignored if [Options.TLS] is set.
 type Authenticated interface {
 	net.Conn
 
