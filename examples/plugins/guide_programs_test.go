@@ -40,7 +40,7 @@ type guideProcess struct {
 func startGuideProgram(t *testing.T, program string, s *server, env ...string) *guideProcess {
 	t.Helper()
 	p := &guideProcess{cmd: exec.CommandContext(t.Context(), program), addr: closedPort(t)}
-	p.cmd.Env = append(env, "REDIS_URL="+s.url(), "GOSSIP_KEY=a key that only this test knows", "LISTEN="+p.addr)
+	p.cmd.Env = append(env, "REDIS_URL="+s.url(), "CLUSTER_KEY=a key that only this test knows", "LISTEN="+p.addr)
 	p.cmd.Stdout, p.cmd.Stderr = &p.output, &p.output
 	check(t, p.cmd.Start())
 	t.Cleanup(func() { _ = p.cmd.Wait() }) // the end of the test has killed it

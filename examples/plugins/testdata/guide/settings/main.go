@@ -29,7 +29,7 @@ func main() {
 	if err != nil {
 		log.Fatal("REDIS_URL is invalid") // the error may quote the password
 	}
-	keys, err := transport.NewKeyring([]byte(os.Getenv("GOSSIP_KEY")))
+	keys, err := transport.NewKeyring([]byte(os.Getenv("CLUSTER_KEY")))
 	check(err)
 	name, dir := os.Getenv("NODE_NAME"), os.Getenv("DATA_DIR")
 	if name == "" || dir == "" {
