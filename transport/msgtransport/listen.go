@@ -23,6 +23,9 @@ const (
 // Choose the broker's cheapest kind of delivery, without acknowledgments or persistence, and let the client buffer nothing while it is
 // disconnected. A work queue works too, if its messages expire. If clusters share a broker, put the cluster's name into the subjects.
 //
+// Do not rely on a client's own list of hosts. Most clients wait for a dead first host far longer than Connect may take, and never try
+// the second. With MQTT, let the client ID be empty or depend on the inbox, because a node may have two connections.
+//
 // If the broker requires acknowledgments, raise the client's prefetch or in-flight limit to 1,000 messages or more. With a limit
 // of one, which is the default of some clients, a node receives one message in each round trip. It then falls behind and suspects
 // live members. The conformance suite does not find this, because it adds no latency to a broker.
