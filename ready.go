@@ -57,8 +57,11 @@ func ReadyHandler(n *Node) http.Handler {
 			http.Error(w, fmt.Sprintf("%v: the reason is hidden, because %v; to see it, %s", gossip.ErrNotReady, notLocal, localhttp.Remedy),
 				http.StatusServiceUnavailable)
 		default:
-			how := "bootstrap one of its nodes with POST " + r.URL.EscapedPath() + "?bootstrap"
-			http.Error(w, strings.Replace(err.Error(), "bootstrap one of its nodes", how, 1), http.StatusServiceUnavailable)
+			reason := err.Error()
+			for _, advice := range []string{"bootstrap one of its nodes", "bootstrap this node"} {
+				reason = strings.Replace(reason, advice, advice+" with POST "+r.URL.EscapedPath()+"?bootstrap", 1)
+			}
+			http.Error(w, reason, http.StatusServiceUnavailable)
 		}
 	})
 }

@@ -8,19 +8,20 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// This file explains why a node whose seed is "*" is not ready.
+// This file explains why a node whose seed is "*" is not ready, and names the members that a waiting node knows of.
 
 const (
 	// refusalShown is how long a refusal explains why a group of nodes waits. Each of them dials the seed again within that time.
 	refusalShown = 20 * time.Minute
 
-	// maxWaitingShown is the number of other waiting nodes that an error names.
-	maxWaitingShown = 20
+	// maxMembersShown is the number of waiting or missing members that an error names.
+	maxMembersShown = 20
 )
 
 // whyNoneOnBroker returns the error of whyNotReady if the node is waiting for the seed "*", and otherwise nil. It advises a
@@ -40,6 +41,9 @@ func (g *Gossip) whyNoneOnBroker(s *snapshot) error {
 		return errors.New("it has been bootstrapped, and is looking for other nodes for a few more seconds")
 	case dial >= 0 && errors.Is(s.attempts[dial].Err, errNoResponseYet):
 		return errors.New("no seed has answered yet: it is looking for other nodes on the broker")
+	case dial >= 0 && timedOut(s.attempts[dial].Err) && g.outageError() == nil: // a dial-only node never finds that it is alone
+		return seeds.Waivable(fmt.Errorf("no seed has answered (%s); start a node that accepts links, and %s",
+			summarize(s.attempts, Attempt.String), seeds.FirstNodeAdvice))
 	case dial >= 0:
 		return fmt.Errorf("no seed has answered (%s)", summarize(s.attempts, Attempt.String))
 	case len(s.missingSeeds) > 1:
@@ -63,9 +67,28 @@ func (g *Gossip) otherMembers() string {
 			names = append(names, cmp.Or(g.NodeName(id), fmt.Sprint("node ", id)))
 		}
 	}
+	return listMembers(names)
+}
+
+// missingMembers lists the members of the previous run that have not rejoined. It returns "" until the node knows of any.
+func (g *Gossip) missingMembers() string {
+	if !isClosed(g.missingKnown) {
+		return ""
+	}
+	var names []string
+	for _, d := range g.missing {
+		if id := d.GetNodeId(); !g.liveness.IsAlive(id) {
+			names = append(names, cmp.Or(remote.SanitizeName(d.GetName()), fmt.Sprint("node ", id)))
+		}
+	}
+	return listMembers(names)
+}
+
+// listMembers sorts the names of members in place, and joins up to maxMembersShown of them.
+func listMembers(names []string) string {
 	slices.Sort(names)
-	if more := len(names) - maxWaitingShown; more > 0 {
-		names = append(names[:maxWaitingShown], fmt.Sprint("and ", more, " more"))
+	if more := len(names) - maxMembersShown; more > 0 {
+		names = append(names[:maxMembersShown], fmt.Sprint("and ", more, " more"))
 	}
 	return strings.Join(names, ", ")
 }

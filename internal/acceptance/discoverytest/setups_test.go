@@ -38,7 +38,7 @@ func TestDialOnlyNodes(t *testing.T) {
 			edges, results = append(edges, n), append(results, result)
 		}
 		time.Sleep(time.Minute)
-		w.wantText("CheckReady", edges[0].CheckReady(), "no other node answers through the broker")
+		w.wantText("CheckReady", edges[0].CheckReady(), "no other node answers through the broker", "bootstrap one of its nodes")
 
 		hubs := w.form(2, spec{})
 		for _, result := range results {
@@ -82,6 +82,9 @@ func TestStores(t *testing.T) {
 			time.Sleep(2 * time.Minute)
 			if nodes[0].CheckReady() == nil {
 				w.t.Fatalf("the first node is ready while %d nodes run", i+1)
+			}
+			if i < 2 {
+				w.wantText("CheckReady", nodes[0].CheckReady(), "db-2), and their stores", "bootstrap one of its nodes")
 			}
 		}
 		w.check(errors.Join(nodes[0].Bootstrap(), <-results[0], nodes[0].lacks(w.written), <-results[1], <-results[2]))
