@@ -146,10 +146,9 @@ func TestWaitingNodeNamesMissingMembersAndTheWayOut(t *testing.T) {
 
 				time.Sleep(10 * time.Second) // two pods first catch up with each other
 				for range 40 {
-					want("CheckReady", p.CheckReady(), "bootstrap one of its nodes")
+					want("CheckReady", p.CheckReady(), names, "bootstrap one of its nodes")
 					time.Sleep(time.Second)
 				}
-				want("CheckReady", p.CheckReady(), names)
 				w := httptest.NewRecorder()
 				grapevine.ReadyHandler(p.Node).ServeHTTP(w, localRequest("GET", "/ready"))
 				want("the probe", w.Body, names, "POST /ready?bootstrap")

@@ -71,6 +71,7 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 	}
 
 	cfg.Stored = l.store.Restore(last)
+	l.state.formerMembers = l.store.Entries.Missing()
 	cfg.Collected = last.Collected
 	for _, m := range l.deferred {
 		if c, ok := m.body.(*command); ok && c.Op == core.OpResolvers {

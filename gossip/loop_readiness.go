@@ -44,6 +44,7 @@ func (j *joining) checkReady() {
 		if j.isReady {
 			j.linksChanged()
 			j.noteReady()
+			s.formerMembers = nil
 			close(j.ready)
 			j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
 		}

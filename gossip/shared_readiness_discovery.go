@@ -70,13 +70,10 @@ func (g *Gossip) otherMembers() string {
 	return listMembers(names)
 }
 
-// missingMembers lists the members of the previous run that have not rejoined. It returns "" until the node knows of any.
-func (g *Gossip) missingMembers() string {
-	if !isClosed(g.missingKnown) {
-		return ""
-	}
+// missingMembers lists the members of the previous run that are not alive now.
+func (g *Gossip) missingMembers(s *snapshot) string {
 	var names []string
-	for _, d := range g.missing {
+	for _, d := range s.formerMembers {
 		if id := d.GetNodeId(); !g.liveness.IsAlive(id) {
 			names = append(names, cmp.Or(remote.SanitizeName(d.GetName()), fmt.Sprint("node ", id)))
 		}
