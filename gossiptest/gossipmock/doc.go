@@ -23,7 +23,7 @@
 // [MockCallServer] for calls, and [MockPublisher] and [MockSubscriber] for events.
 //
 // The mocks of the plugin interfaces are [MockTransport] and [MockLink], [MockResolver], [MockClock] and
-// [MockTimer], and [MockStore]. The example "Plugins" runs a node on them, and shows the calls that a node makes.
+// [MockTimer], and [MockStore]. The example "Plugins" runs a node on mocked plugins, and shows the calls that a node makes.
 //
 // Use a mock when a test specifies exactly which calls are made and what they return, for example to check how your
 // code handles a Store that fails once, a Resolver that returns no addresses, or a Timer that must be stopped.

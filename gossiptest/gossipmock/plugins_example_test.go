@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/golang/mock/gomock"
 
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -19,7 +19,7 @@ import (
 )
 
 // This example runs a node on mocks of all four plugins. It asserts that the node dials the seed address that its resolver
-// returns, persists a write, and closes its transport.
+// returns, persists writes, and closes its transport.
 func Example_plugins() {
 	t := &exampleT{} // in a real test, use the *testing.T
 	ctrl := gossipmock.NewController(t)
@@ -52,13 +52,12 @@ func Example_plugins() {
 		return memory.Put(ctx, key, value)
 	}).AnyTimes()
 
-	// AfterFunc needs a Return, because a nil Timer crashes the process. These timers never fire, and a MockClock is not a
-	// clock.Manual, so the node would hold back its writes from a peer. For several nodes, use gossiptest.NewClock.
-	clk, timer := gossipmock.NewMockClock(ctrl), gossipmock.NewMockTimer(ctrl)
-	clk.EXPECT().Now().Return(time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)).AnyTimes()
-	clk.EXPECT().AfterFunc(gomock.Any(), gomock.Any()).Return(timer).AnyTimes()
-	timer.EXPECT().Reset(gomock.Any()).Return(true).AnyTimes()
-	timer.EXPECT().Stop().Return(true).AnyTimes()
+	// The node needs timers that fire, for example to repeat a failed write or to send a batch of frames. This mock therefore
+	// passes its calls to the real clock. To control the time, use gossiptest.NewClock instead.
+	system := clock.System()
+	clk := gossipmock.NewMockClock(ctrl)
+	clk.EXPECT().Now().DoAndReturn(system.Now).AnyTimes()
+	clk.EXPECT().AfterFunc(gomock.Any(), gomock.Any()).DoAndReturn(system.AfterFunc).AnyTimes()
 
 	g, err := gossip.New(gossip.Config{
 		NodeID:    1,
@@ -76,12 +75,15 @@ func Example_plugins() {
 	<-dialed // the node dials on a goroutine of its own
 	err = g.Put(t.Context(), "order:7", []byte("paid"), &gossip.WriteOptions{Stored: true})
 	fmt.Println("put:", err)
+	err = g.Put(t.Context(), "order:8", []byte("open"), &gossip.WriteOptions{Stored: true})
+	fmt.Println("put:", err)
 	fmt.Println("persisted:", isPersisted.Load())
 	fmt.Println("stop:", stop())
 
 	t.end() // fails the test if Resolve, Dial or Close has not been called
 	fmt.Println("failed:", t.failed)
 	// Output:
+	// put: <nil>
 	// put: <nil>
 	// persisted: true
 	// stop: <nil>
