@@ -5,16 +5,19 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
-// HostResolver returns a DNS resolver for simulated hosts. Inside a run, it resolves host names such as "n1" and no
-// other names. Outside a run, it queries the system's DNS servers.
+// HostResolver returns a DNS resolver for simulated hosts. Inside a run, it resolves host names such as "n1", and
+// "localhost", but no other names. Outside a run, it queries the system's DNS servers.
 //
 // Some libraries resolve names themselves even when they are given a dial function. Either give such a library the
 // host's IP address, or install the resolver for all tests in the package:
@@ -64,20 +67,37 @@ func (s *dnsConn) Write(query []byte) (int, error) {
 	kind := binary.BigEndian.Uint16(query[end:])
 	a := slices.Clone(query[:end+fixed])
 	copy(a[4:], []byte{0x81, 0x80, 0, 1, 0, 0, 0, 0, 0, 0}) // header of a response with one question and no records
-	host, err := -1, error(nil)
-	if len(name) > 2 && int(name[0]) == len(name)-1 && name[1] == 'n' {
-		host, err = strconv.Atoi(string(name[2:]))
+	var ips []netip.Addr
+	if len(name) > 0 && int(name[0]) == len(name)-1 { // the name has a single label
+		ips = addressesOf(string(name[1:]))
 	}
-	switch {
-	case host < 0 || host >= 1<<16 || err != nil:
+	if len(ips) == 0 {
 		a[5] |= 3 // set the response code to NXDOMAIN (no such name)
-	case kind == 1: // query for an A record; append one answer with the address 10.0.x.y
-		a[9] = 1
-		a = append(a, 0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 0, 0, 4, 10, 0, byte(host>>8), byte(host))
+	}
+	const typeA, typeAAAA = 1, 28
+	for _, ip := range ips {
+		if kind == typeA && ip.Is4() || kind == typeAAAA && ip.Is6() {
+			a[9]++ // the number of answers
+			a = append(a, 0xc0, 12, 0, byte(kind), 0, 1, 0, 0, 0, 0, 0, byte(ip.BitLen()/8))
+			a = append(a, ip.AsSlice()...)
+		}
 	}
 	binary.BigEndian.PutUint16(a, uint16(len(a)-2))
 	s.answers = append(s.answers, a...)
 	return len(query), nil
+}
+
+// addressesOf returns the IP addresses of a name, or none if it is neither "localhost" nor that of a host.
+func addressesOf(name string) []netip.Addr {
+	if simhost.IsLocalhost(name) {
+		ip, _ := simhost.Loopback(name)
+		return []netip.Addr{ip, netip.IPv6Loopback()}
+	}
+	number, isHost := strings.CutPrefix(name, "n")
+	if host, err := strconv.ParseUint(number, 10, 16); isHost && err == nil {
+		return []netip.Addr{simhost.IP(int(host))}
+	}
+	return nil
 }
 
 func (s *dnsConn) Read(b []byte) (int, error) {

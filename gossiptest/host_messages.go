@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"net/netip"
 	"strconv"
 	"strings"
 	"sync"
@@ -101,8 +102,9 @@ func newMessages() *messageState {
 }
 
 type receivedMessage struct {
-	from    int
-	message []byte
+	from     int
+	message  []byte
+	loopback netip.Addr // the sender's address if the message is a datagram on loopback; otherwise zero
 }
 
 type queuedMessage struct {
@@ -194,7 +196,7 @@ func (h *Host) receiveFrom(l transport.Link) {
 		if err != nil {
 			return
 		}
-		m, in, calls := receivedMessage{from, bytes.Clone(frame)}, h.in, h.calls
+		m, in, calls := receivedMessage{from: from, message: bytes.Clone(frame)}, h.in, h.calls
 		if _, ok := h.sim.calls.Load(linkOf(l)); ok {
 			in = nil
 		} else {

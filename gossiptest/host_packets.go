@@ -1,6 +1,8 @@
 package gossiptest
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"net"
 	"net/netip"
@@ -14,8 +16,8 @@ import (
 
 // ListenPacket returns a datagram socket like that of [net.ListenPacket], for QUIC and other UDP-based protocols.
 // The host with index i has the IP address 10.0.0.i and receives the datagrams sent to any of its ports. Datagrams
-// are delivered like the messages of [Host.Send]. A host that uses ListenPacket must not also use Send or
-// [Host.Receive].
+// are delivered like the messages of [Host.Send], except that those to a loopback address reach h itself, whatever the
+// network's faults. A host that uses ListenPacket must not also use Send or [Host.Receive].
 func (h *Host) ListenPacket() net.PacketConn {
 	h.sim.useConns()
 	h.acceptLinks()
@@ -48,7 +50,7 @@ func (c *packetConn) ReadFrom(b []byte) (n int, from net.Addr, err error) {
 		}
 		select {
 		case m := <-c.h.in:
-			return copy(b, m.message), udpAddr(m.from), nil
+			return copy(b, m.message), udpAddr(cmp.Or(m.loopback, simhost.IP(m.from))), nil
 		case <-c.closed:
 			return 0, nil, c.fail("read", net.ErrClosed)
 		case <-c.h.run.Done():
@@ -67,15 +69,31 @@ func (c *packetConn) WriteTo(b []byte, to net.Addr) (n int, err error) {
 	}
 	host, err := netip.ParseAddrPort(to.String())
 	i, ok := simhost.HostOfIP(host.Addr())
+	name, _, notHostPort := net.SplitHostPort(to.String())
+	own, isLoopback := simhost.Loopback(name)
 	switch {
-	case err != nil:
-		return 0, c.fail("write", fmt.Errorf("%w: use 10.0.0.i for the host with index i", err))
 	case len(b) > simhost.MaxDatagram:
 		return 0, c.fail("write", syscall.EMSGSIZE)
+	case isLoopback && notHostPort == nil:
+		c.h.sendLoopback(own, b)
+	case err != nil:
+		return 0, c.fail("write", fmt.Errorf("%w: use 10.0.0.i for the host with index i", err))
 	case ok && i < c.h.sim.world.Len():
 		c.h.Send(i, b)
 	}
 	return len(b), nil // as with UDP, a datagram to an unknown address is dropped silently
+}
+
+// sendLoopback sends a copy of b to the sockets of h, from the loopback address ip.
+func (h *Host) sendLoopback(ip netip.Addr, b []byte) {
+	m := receivedMessage{from: h.index, message: bytes.Clone(b), loopback: ip}
+	h.sim.world.Locked(func() { h.sim.history.NonGossip = true })
+	h.run.SendLoopback(m.message, func() {
+		select {
+		case h.in <- m:
+		case <-h.run.Context().Done():
+		}
+	})
 }
 
 func (c *packetConn) Close() error {
@@ -89,7 +107,7 @@ func (c *packetConn) Close() error {
 	return nil
 }
 
-func (c *packetConn) LocalAddr() net.Addr { return udpAddr(c.h.index) }
+func (c *packetConn) LocalAddr() net.Addr { return udpAddr(simhost.IP(c.h.index)) }
 
 func (c *packetConn) SetDeadline(t time.Time) error { return c.SetReadDeadline(t) }
 
@@ -109,8 +127,8 @@ func (c *packetConn) fail(op string, err error) error {
 	return &net.OpError{Op: op, Net: "udp", Source: c.LocalAddr(), Err: err}
 }
 
-func udpAddr(host int) net.Addr {
-	return &net.UDPAddr{IP: net.IPv4(10, 0, byte(host>>8), byte(host)), Port: packetPort}
+func udpAddr(ip netip.Addr) net.Addr {
+	return &net.UDPAddr{IP: net.IP(ip.AsSlice()).To16(), Port: packetPort}
 }
 
 // nameOf converts a host's IP address, such as "10.0.0.1", to its name, "n1". It returns any other address

@@ -2,6 +2,7 @@ package simhost
 
 import (
 	"net/netip"
+	"strings"
 )
 
 // IP returns the IP address of a host, which is 10.0.0.i for the i-th host.
@@ -53,6 +54,22 @@ func freePort[S any](e *endpoint, used map[int]*S) int {
 }
 
 func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
+
+// Loopback returns the loopback address that a host reaches when it dials or sends to the given name or IP address, and whether
+// there is one. As in package net, an unspecified address and an empty name also stand for the host itself.
+func Loopback(name string) (netip.Addr, bool) {
+	if name == "" || IsLocalhost(name) {
+		return loopback(), true
+	}
+	ip, err := netip.ParseAddr(name)
+	ip = orLoopback(ip.Unmap())
+	return ip, err == nil && ip.IsLoopback()
+}
+
+// IsLocalhost reports whether name is "localhost", in any spelling that DNS treats as equal.
+func IsLocalhost(name string) bool {
+	return strings.EqualFold(strings.TrimSuffix(name, "."), "localhost")
+}
 
 // orLoopback returns the address that a socket reaches when it sends to ip. The unspecified address reaches the
 // host itself.

@@ -116,10 +116,11 @@ func (d *driver) Down(host int, id simnet.ID, broken bool) {
 	c.onEnd()
 }
 
-// transmit sends a frame on a link, after letting Options.Rule drop or delay it. The caller must hold w.mu.
+// transmit sends a frame on a link, after letting Options.Rule drop or delay it unless the link is on loopback.
+// The caller must hold w.mu.
 func (w *World) transmit(c *conn, frame []byte) {
 	host, drop, late := c.run.host.id, false, time.Duration(0)
-	if w.opts.Rule != nil {
+	if isLoopback := c.stream != nil && c.stream.target.Loopback.IsValid(); w.opts.Rule != nil && !isLoopback {
 		way, _ := w.net.Direction(host, c.id)
 		drop, late = w.opts.Rule(host, way.To, frame)
 	}

@@ -90,11 +90,7 @@ func (s *Socket) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
 		return len(b), nil
 	}
 	d := datagram{from, slices.Clone(b)}
-	drop, late := false, time.Duration(0)
-	if w.opts.Rule != nil {
-		drop, late = w.opts.Rule(self, host, d.data)
-	}
-	w.net.SendDatagram(self, host, d.data, late, drop, func() {
+	deliver := func() {
 		fate := "no socket or full buffer"
 		if w.hosts[host].run.endpoint.sockets[int(to.Port())].receive(d, to.Addr()) {
 			fate = "recv"
@@ -102,8 +98,34 @@ func (s *Socket) WriteToUDPAddrPort(b []byte, to netip.AddrPort) (int, error) {
 		if w.opts.OnFrame != nil {
 			(*watcher)(w).report(simnet.Direction{From: self, To: host}, d.data, fate)
 		}
-	})
+	}
+	if to.Addr().IsLoopback() {
+		w.net.SendLoopback(self, d.data, deliver)
+		return len(b), nil
+	}
+	drop, late := false, time.Duration(0)
+	if w.opts.Rule != nil {
+		drop, late = w.opts.Rule(self, host, d.data)
+	}
+	w.net.SendDatagram(self, host, d.data, late, drop, deliver)
 	return len(b), nil
+}
+
+// SendLoopback sends a datagram to the run itself, without a Socket. When the datagram arrives, SendLoopback calls receive on a new
+// goroutine of the run. It retains data.
+func (r *Run) SendLoopback(data []byte, receive func()) {
+	w, self := r.w, r.host.id
+	w.lock()
+	defer w.unlock()
+	if r.dead {
+		return
+	}
+	w.net.SendLoopback(self, data, func() {
+		if w.opts.OnFrame != nil {
+			(*watcher)(w).report(simnet.Direction{From: self, To: self}, data, "recv")
+		}
+		go r.withLabels(receive)
+	})
 }
 
 // receive queues a datagram that was sent to the given address, and reports whether it did. The socket may be nil.

@@ -21,7 +21,7 @@ func (r *Run) NetIP() netip.Addr { return IP(r.host.id) }
 // NetLookup resolves the name of a host, such as "n1", or "localhost". It returns the zero Addr for other names.
 func (r *Run) NetLookup(name string) (ip netip.Addr) {
 	name = strings.ToLower(strings.TrimSuffix(name, "."))
-	if name == "localhost" {
+	if IsLocalhost(name) {
 		return loopback()
 	}
 	r.w.Locked(func() {

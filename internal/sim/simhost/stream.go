@@ -24,7 +24,7 @@ const (
 // link, Read and Write act immediately instead of waiting for the World to schedule them, because their callers may
 // hold a lock.
 type Stream struct {
-	hasIP bool // the addresses are of type *net.TCPAddr, because the stream was strict when it was opened
+	hasIP bool // the addresses are of type *net.TCPAddr, because the stream is on loopback or was strict when it was opened
 
 	c       *conn
 	link    int
@@ -84,7 +84,7 @@ func (c *conn) startStream(side int, t Target) *Stream {
 	w := c.run.w
 	way, _ := w.net.Direction(c.run.host.id, c.id)
 	c.stream = &Stream{c: c, link: c.link, side: side, peer: way.To, target: t}
-	c.stream.hasIP = c.stream.strict()
+	c.stream.hasIP = c.stream.strict() || t.Loopback.IsValid()
 	c.stream.changed.L = &w.mu
 	return c.stream
 }

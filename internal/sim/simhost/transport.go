@@ -99,7 +99,11 @@ func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) 
 		r.endpoint.dialsMade++
 		r.endpoint.dials[r.endpoint.dialsMade] = k
 		r.host.used.Network = true
-		w.net.Dial(r.host.id, r.endpoint.dialsMade, host)
+		if target != nil && target.Loopback.IsValid() {
+			w.net.DialLoopback(r.host.id, r.endpoint.dialsMade)
+		} else {
+			w.net.Dial(r.host.id, r.endpoint.dialsMade, host)
+		}
 		return false
 	})
 	if err != nil {

@@ -89,7 +89,7 @@ func (n *Net) Break(a, b int) (links int) {
 		from, to := int(l.ends[0].host), int(l.ends[1].host)
 		// A dial succeeds one latency before the other host accepts the link.
 		established := l.ends[0].state == open && (l.ends[1].state == open || l.ends[1].state == opening)
-		if l.refs > 0 && established && (from == a && to == b || from == b && to == a) {
+		if l.refs > 0 && established && !l.loopback && (from == a && to == b || from == b && to == a) {
 			links++
 			n.sendEnd(int32(i), 0, true)
 			n.sendEnd(int32(i), 1, true)

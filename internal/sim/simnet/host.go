@@ -23,6 +23,8 @@ type host struct {
 	refs     []ref
 	lastID   ID // most recently assigned link ID
 
+	lastLoopback int64 // latest arrival time of a datagram on the loopback interface
+
 	paused    bool
 	postponed []event    // events postponed until Resume
 	processor *processor // nil if the host's events take no time

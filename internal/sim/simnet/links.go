@@ -18,6 +18,7 @@ type link struct {
 	stream bool   // whether the link carries a byte stream, whose losses are always retransmitted
 	// retransmit is true if Net.Retransmit was called for the link.
 	retransmit bool
+	loopback   bool // whether the link came from DialLoopback
 	ends       [2]end
 }
 
@@ -102,7 +103,10 @@ func (n *Net) scheduleAtEnd(at int64, c Class, i int32, side uint8, k uint32, fr
 // takes a random latency plus the extra delay "late", in nanoseconds, but never overtakes an earlier message.
 func (n *Net) arrival(l *link, side uint8, k uint32, late int64) int64 {
 	e := &l.ends[side]
-	d := n.slowed(late+n.latency(e.latency, l.path(side), k), l.ends[0].host, l.ends[1].host)
+	d := int64(loopbackLatency)
+	if !l.loopback {
+		d = n.slowed(late+n.latency(e.latency, l.path(side), k), l.ends[0].host, l.ends[1].host)
+	}
 	e.lastArrival = max(e.lastArrival, n.now+d)
 	return e.lastArrival
 }
@@ -130,7 +134,7 @@ func (n *Net) reaches(a, b *host) bool {
 
 // linkReaches reports whether one end of a link can currently reach the other.
 func (n *Net) linkReaches(l *link, side uint8) bool {
-	return n.reaches(&n.hosts[l.ends[side].host], &n.hosts[l.ends[1-side].host])
+	return l.loopback || n.reaches(&n.hosts[l.ends[side].host], &n.hosts[l.ends[1-side].host])
 }
 
 // endDirection marks one direction of a link as dead after a partition has dropped data, so that nothing more from
@@ -150,14 +154,19 @@ const noHost = -1
 // negative, the dial fails immediately.
 func (n *Net) Dial(host int, dialID uint64, target int) {
 	h := &n.hosts[host]
-	h.dials++
-	n.counts.Dials++
-	v := payload{num: dialID, link: int32(max(target, noHost)), nth: h.dials}
+	v := n.newDial(h, dialID, target)
 	if target < 0 {
 		n.task(n.now, evDialFailed, h, 0, uint64(v.nth), v)
 		return
 	}
 	n.task(n.now+n.dialTime(h.id, v.link), evDialed, h, 0, uint64(v.nth), v)
+}
+
+// newDial counts a dial of h, and returns the payload of its events.
+func (n *Net) newDial(h *host, dialID uint64, target int) payload {
+	h.dials++
+	n.counts.Dials++
+	return payload{num: dialID, link: int32(max(target, noHost)), nth: h.dials}
 }
 
 // Refused reports, during a call of Driver.DialFailed, whether the target refused the dial instead of not answering.
@@ -166,12 +175,12 @@ func (n *Net) Refused() bool { return n.refused }
 // onDialed completes a dial, or schedules its failure.
 func (n *Net) onDialed(h *host, v payload) {
 	to := &n.hosts[v.link]
-	if n.waited > int64(n.opts.DialTimeout)-n.dialTime(h.id, to.id) { // the dial timed out while waiting for the processor
+	if !v.loopback && n.waited > int64(n.opts.DialTimeout)-n.dialTime(h.id, to.id) { // the dial timed out while waiting for the processor
 		n.refused = false
 		n.opts.Driver.DialFailed(int(h.id), v.num)
 		return
 	}
-	if !n.reaches(h, to) || !n.reaches(to, h) || to.firewall {
+	if !v.loopback && (!n.reaches(h, to) || !n.reaches(to, h) || to.firewall) {
 		wait := int64(n.opts.DialTimeout) - n.dialTime(h.id, to.id)
 		n.task(n.now+wait, evDialFailed, h, 0, uint64(v.nth), v)
 		return
@@ -181,12 +190,16 @@ func (n *Net) onDialed(h *host, v payload) {
 	dial := n.dials[pair]
 	if !to.up || n.opts.Refuses != nil && n.opts.Refuses(int(h.id), v.num, int(to.id)) { // a refusal takes one round trip
 		v.refused = true
-		trip := n.latency(n.distance(h.id, to.id), pathOf(h.id, to.id, dial, 0), 0) +
-			n.latency(n.distance(to.id, h.id), pathOf(h.id, to.id, dial, 1), 0)
+		trip := int64(2 * loopbackLatency)
+		if !v.loopback {
+			trip = n.latency(n.distance(h.id, to.id), pathOf(h.id, to.id, dial, 0), 0) +
+				n.latency(n.distance(to.id, h.id), pathOf(h.id, to.id, dial, 1), 0)
+		}
 		n.task(n.now+trip, evDialFailed, h, 0, uint64(v.nth), v)
 		return
 	}
 	i := n.newLink(h.id, to.id, dial)
+	n.links[i].loopback = v.loopback
 	n.scheduleAtEnd(n.arrival(&n.links[i], 0, 0, 0), evOpen, i, 1, 0, nil)
 	n.opts.Driver.Dialed(int(h.id), v.num, n.openEnd(h, i, 0))
 }
@@ -249,10 +262,15 @@ func (n *Net) SendLate(host int, id ID, frame []byte, extraDelay time.Duration, 
 	}
 	e.busy = true
 	e.sent++
-	o := outgoing{frame: frame, number: e.sent, leftAt: n.departure(h, len(frame)), late: extraDelay, lost: lost}
 	if w := n.opts.Watcher; w != nil {
 		w.FrameSent(l.direction(r.side), frame)
 	}
+	if l.loopback {
+		n.scheduleAtEnd(n.now, evSent, r.link, r.side, e.sent, nil)
+		n.scheduleAtEnd(n.arrival(l, r.side, e.sent-1, 0), evFrame, r.link, 1-r.side, e.sent, frame)
+		return
+	}
+	o := outgoing{frame: frame, number: e.sent, leftAt: n.departure(h, len(frame)), late: extraDelay, lost: lost}
 	if !n.buffer(r.link, r.side, o) {
 		n.scheduleAtEnd(o.leftAt, evSent, r.link, r.side, e.sent, nil)
 		n.transmit(r.link, r.side, o)

@@ -192,6 +192,7 @@ type payload struct {
 	side  uint8  // side of the link at which the event happens
 
 	refused        bool // for a failed dial, whether the target refused it
+	loopback       bool // for a dial, whether it came from DialLoopback
 	retransmission bool // the event delivers the backlog of its end of the link
 
 	call func()
