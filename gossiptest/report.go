@@ -32,6 +32,8 @@ type runner struct {
 	progress    atomic.Pointer[progress] // nil until the current run has started
 	current     atomic.Pointer[Sim]      // the run in progress, for the watchdog
 
+	unreported atomic.Pointer[string] // see noteFailure
+
 	previews previewState
 }
 
@@ -40,9 +42,13 @@ type runner struct {
 func (r *runner) trySeed(a attempt, i int) bool {
 	r.t.Helper()
 	a.isCompared = r.settings.check == "all" || r.settings.check != "none" && i == 0
+	r.setExitNote(a)
 	first := r.run(a)
 	if r.t.Skipped() { // the run has ended early, so its faults, goals and goroutines say nothing
 		return false
+	}
+	if first.failed() {
+		r.noteFailure(a, first)
 	}
 	twice := a.isCompared || r.settings.check != "none" && first.failed()
 	if twice && !first.leaked && !first.unchecked {
@@ -164,6 +170,7 @@ If you cannot change the code, change the check:
 // fails the test with the full report.
 func (r *runner) report(a attempt, i int, first outcome) {
 	r.t.Helper()
+	r.noteFailure(a, first) // it may be the seed's second run that has failed
 	d := r.shrink(a, first, nil)
 	d.o = r.findDivergence(attempt{seed: a.seed, explore: a.explore, replacement: &d.override}, d.o)
 	trace := fmt.Sprintf("%d steps, trace %016x", d.o.log.Len(), d.o.log.Hash())
@@ -187,6 +194,7 @@ func (r *runner) hangText(a attempt, steps int, why string) string {
 	return r.printable(
 		section{major, fmt.Sprintf("gossiptest: %s hangs with seed %d after %d steps. %s", r.name, a.seed, steps, why)},
 		section{major, r.current.Load().earlierFailures()},
+		section{major, r.unreportedText()},
 		section{major, r.earlierHangText(a)},
 		section{verbatim, "\n" + strings.TrimLeft(r.replayText(a), " ")})
 }
@@ -214,6 +222,8 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 		{major, head},
 		{major, before},
 		{2 * major, first},
+		{major, d.original},
+		{major, o.lookupAdvice()},
 		{major, o.starting},
 		{minor, earlierText(o.earlier)},
 		{minor, strings.TrimPrefix(failuresText(o.failures), first)},
@@ -239,10 +249,19 @@ func (o outcome) logsText() string {
 	return b.String()
 }
 
+// shownFailures is the number of failures of a run that a report lists.
+const shownFailures = 5
+
+// briefFailure formats the first failure of the run in a few lines.
+func (o outcome) briefFailure() string {
+	const limit = 12 // rows
+	return omitMiddle(clipLines(report.Indent(strings.TrimRight(failuresText(o.failures[:1]), "\n"), "  ")), limit)
+}
+
 func failuresText(failures []failure) string {
 	var b strings.Builder
 	for k, f := range failures {
-		if k == 5 {
+		if k == shownFailures {
 			fmt.Fprintf(&b, "  and %d more failures\n", len(failures)-k)
 			break
 		}

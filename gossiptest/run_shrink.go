@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"maps"
+	"regexp"
 	"slices"
 	"time"
 
@@ -38,6 +39,7 @@ type shrinkResult struct {
 	o        outcome  // result of the run with only those faults and operations
 	headline string   // heading for the report; empty if the test has no faults or operations
 	tried    []uint64 // hashes of the subsets that did not reproduce the failure; nil if the search finished
+	original string   // the lines of the report about the failure before shrinking; see shrinker.originalText
 }
 
 // shrink searches for a minimal set of faults and operations that reproduces the failure of failedRun. When an earlier
@@ -55,22 +57,39 @@ func (r *runner) shrink(a attempt, failedRun outcome, triedIDs []uint64) shrinkR
 	}
 	what := failedRun.inputKinds()
 	if what == "" {
-		return shrinkResult{d.best, failedRun, "", nil}
+		return shrinkResult{override: d.best, o: failedRun}
 	}
 	if !r.settings.shrink {
-		return shrinkResult{d.best, failedRun, "the " + what + ":", append([]uint64{}, triedIDs...)}
+		return shrinkResult{override: d.best, o: failedRun, headline: "the " + what + ":", tried: append([]uint64{}, triedIDs...)}
 	}
 	faults, keep := d.search()
 	if !d.improved && !d.timedOut && !d.try(faults, keep) {
-		return shrinkResult{d.best, failedRun, "all " + what + ` (not shrunk, because replaying them from a list fails differently or passes).
-  Either the run depends on something other than the seed (try GOSSIPTEST_CHECK=all), or the test inspects its faults:`, nil}
+		return shrinkResult{override: d.best, o: failedRun, headline: "all " + what + ` (not shrunk, because replaying them from a list fails differently or passes).
+  Either the run depends on something other than the seed (try GOSSIPTEST_CHECK=all), or the test inspects its faults:`}
 	}
-	left := shrinkResult{d.best, d.bestOutcome, d.headline(what, len(faults), len(keep)), nil}
+	left := shrinkResult{override: d.best, o: d.bestOutcome, headline: d.headline(what, len(faults), len(keep)), original: d.originalText(what)}
 	if d.timedOut {
 		left.tried = append([]uint64{}, slices.Sorted(maps.Keys(d.triedIDs))...)
 	}
 	return left
 }
+
+// originalText returns the lines of the report with the failure that the search began with, or "" if the report of the smallest
+// candidate has the same message. Two failures of one check count as the same during the search, but may be different bugs: a
+// helper may report lost data after two crashes, and only a stale replica after one. The noun is the result of inputKinds.
+func (d *shrinker) originalText(noun string) string {
+	original, left := d.first.failures[0].text, d.bestOutcome.failures
+	if slices.ContainsFunc(left[:min(len(left), shownFailures)], func(f failure) bool {
+		// The lines after the first may have times and stacks, whose numbers differ in every run.
+		return firstLine(f.text) == firstLine(original) && anyNumber.ReplaceAllString(f.text, "") == anyNumber.ReplaceAllString(original, "")
+	}) {
+		return ""
+	}
+	return "  with all " + noun + ", the failure was different (GOSSIPTEST_SHRINK=0 shows that run):\n" + d.first.briefFailure()
+}
+
+// anyNumber matches an address, a number or a duration.
+var anyNumber = regexp.MustCompile(`0x[0-9a-f]+\??|` + numbersAndTimes.String())
 
 // shrinkDeadline returns the time at which a search that begins at startTime must stop. The search may last no longer
 // than the given limit, and may use no more than 90% of the time until the test's deadline, so that the failure is

@@ -82,6 +82,41 @@ func TestShrinkDistinguishesFailures(t *testing.T) {
 	}
 }
 
+// TestReportKeepsFirstFailure has one check that finds lost data after two crashes, and a lesser fault after one. Shrinking cannot
+// tell the two failures apart.
+func TestReportKeepsFirstFailure(t *testing.T) {
+	for name, tt := range map[string]struct {
+		fail           func(s *Sim, problem string)
+		first, smaller string
+	}{
+		"format":      {func(s *Sim, problem string) { s.Fatalf("audit: %v", problem) }, "data is lost", "replica is stale"},
+		"second line": {func(s *Sim, problem string) { s.Error("audit:\n" + problem) }, "data is lost", "replica is stale"},
+		"number":      {func(s *Sim, problem string) { s.Error(problem) }, "status 500", "status 404"},
+		"invariant": {func(s *Sim, problem string) {
+			s.Eventually(time.Second, "audit", func() error { return errors.New(problem) })
+		}, "data is lost", "replica is stale"},
+		"same failure": {func(s *Sim, problem string) { s.Error(problem) }, "data is lost", "data is lost"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			text := failing(t, func(s *Sim) {
+				c := NewCluster(s, 2, newIdle)
+				s.Faults(crashOf(0, time.Second), crashOf(1, 3*time.Second))
+				s.RunFor(10 * time.Second)
+				if crashes := c.Host(0).Run() + c.Host(1).Run() - 2; crashes > 0 {
+					tt.fail(s, []string{tt.smaller, tt.first}[crashes-1])
+				}
+			})
+			shrunk, original, hasBoth := strings.Cut(text, "with all faults, the failure was different")
+			if !strings.Contains(text, "(1 of 2 kept") || !strings.Contains(shrunk, tt.smaller) {
+				t.Errorf("want %q after one crash:\n%s", tt.smaller, text)
+			}
+			if hasBoth != (tt.first != tt.smaller) || hasBoth && !strings.Contains(original, tt.first) {
+				t.Errorf("want %q exactly once:\n%s", tt.first, text)
+			}
+		})
+	}
+}
+
 // TestSameText checks which texts count as the same failure.
 func TestSameText(t *testing.T) {
 	for _, tt := range []struct {

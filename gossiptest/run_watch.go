@@ -44,6 +44,7 @@ func (r *runner) watch(a attempt) (stop func()) {
 			}
 			if why := st.check(period, r.hangTimeout); why != "" && p.count() == last {
 				fmt.Fprint(os.Stderr, r.hangText(a, p.log.Steps(), why))
+				r.clearExitNote() // the report has the seed
 				os.Exit(2)
 			}
 		}
@@ -113,16 +114,16 @@ func (st *stall) judge(d, limit time.Duration, all []string) string {
 	}
 	switch {
 	case st.blocked >= limit-limit/checksPerLimit: // the first check only finds the positions
-		return describeBlocked(stuck, own, all)
+		return lookupHangAdvice(own) + describeBlocked(stuck, own, all)
 	case st.total < limit*endlessLimits:
 		return ""
 	case strings.Contains(fmt.Sprint(own), "gossiptest.(*History).Check("):
 		return "The function passed to History.Check is too slow. Each operation with an unknown outcome can double the time of a " +
 			"linearizability check, so record fewer operations, or set ReadOnly in the Options of package linearizability.\n"
 	case len(busy) > 0:
-		return "These goroutines keep running, or are in a system call, and the run makes no progress:\n\n" + strings.Join(busy, "\n\n") + "\n"
+		return lookupHangAdvice(own) + "These goroutines keep running, or are in a system call, and the run makes no progress:\n\n" + strings.Join(busy, "\n\n") + "\n"
 	case len(stuck) > 0 && st.total >= 2*limit*endlessLimits: // a loop that spends nearly all of its time waiting
-		return describeBlocked(stuck, own, all)
+		return lookupHangAdvice(own) + describeBlocked(stuck, own, all)
 	}
 	return ""
 }
@@ -342,6 +343,13 @@ func hostOf(stack string) string {
 func testStack() string {
 	return stacks(func(stack string) bool {
 		return strings.Contains(stack, "created by github.com/grapevine-go/grapevine/internal/sim/simhost.(*World).Run ")
+	})
+}
+
+// cleanupStacks formats the stacks of the cleanups that finishCleanups has started, for appending to a failure message.
+func cleanupStacks() string {
+	return stacks(func(stack string) bool {
+		return strings.Contains(stack, "created by github.com/grapevine-go/grapevine/gossiptest.(*Sim).finishCleanups ")
 	})
 }
 

@@ -28,8 +28,9 @@ type runContext struct{ context.Context }
 func (s *Sim) Name() string { return s.name }
 
 // Cleanup registers a function to be called at the end of the run, before the hosts are stopped. Functions are
-// called in last added, first called order. If Fatal, Fatalf or FailNow was called from a goroutine other than the
-// test function's, the hosts are already down by then.
+// called in last added, first called order. They are called even if the test function or another cleanup stays blocked.
+// In that case, and if Fatal, Fatalf or FailNow was called from a goroutine other than the test function's, the hosts are
+// already down by then. Only a hang that ends the process, such as one on a mutex, prevents the calls.
 func (s *Sim) Cleanup(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
