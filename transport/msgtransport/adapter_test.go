@@ -73,6 +73,7 @@ func TestListenChecksArguments(t *testing.T) {
 	}{
 		{want: []string{"1 to 64", "Connect is nil"}},
 		{addr: addr("node.1"), broker: b.broker(), want: []string{`"bus:node.1"`, "letters, digits"}},
+		{addr: addr(lobby), broker: b.broker(), want: []string{"is reserved"}},
 		{addr: addr(strings.Repeat("n", 65)), broker: b.broker(), want: []string{"1 to 64"}},
 		{addr: transport.MakeAddr("", "n"), broker: b.broker(), want: []string{"no network"}},
 		{addr: addr("n"), broker: msgtransport.Broker{Connect: b.connect, MaxMessage: 511}, want: []string{"MaxMessage is 511"}},

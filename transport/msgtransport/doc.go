@@ -20,7 +20,7 @@
 // then needs a lasting name. A node that finds no other does not conclude that its cluster is new, so the first node
 // waits until it is bootstrapped. docs/guide/brokers.md has complete programs.
 //
-// For that seed, all nodes publish to the inbox "_any_", which must not be the name of a node. Normally one of them subscribes to it,
+// For that seed, all nodes publish to the inbox "_any_", which Listen rejects as the name of a node. Normally one of them subscribes to it,
 // through a second call of Broker.Connect. A dial of "*" returns a link to the node that it has found, or to the transport itself if
 // there is no other.
 //

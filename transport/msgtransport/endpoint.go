@@ -177,6 +177,8 @@ func (e *endpoint) checkPeer(to transport.Addr) error {
 		err = fmt.Errorf("the address is in the network %q, but this node is in %q", to.Network(), e.addr.Network())
 	case !isName(to.String()) && to.String() != plugin.AnyNode:
 		err = errBadName
+	case to.String() == lobbyInbox:
+		err = errReservedName
 	default:
 		return nil
 	}

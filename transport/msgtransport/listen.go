@@ -41,8 +41,11 @@ type Broker struct {
 	// node's other one. It does not matter whether the broker passes a message to all subscribers of that inbox, or to one.
 	//
 	// A call may take up to 30 seconds. If the broker has several hosts, give each a timeout of a few seconds, so that a dead
-	// one leaves time for the others. While it is reconnecting, the transport makes further calls beside one that is slow, which
-	// get three seconds at first, and keeps the connection that it gets first. So do not let the calls wait for each other.
+	// one leaves time for the others. Limit the lookup of each name too, and allow for a handshake of many round trips with a distant
+	// host. Make the broker drop the connections of a client that has become unreachable, or they may use up its limit.
+	//
+	// While it is reconnecting, the transport makes further calls beside one that is slow, which get three seconds at first, and keeps
+	// the connection that it gets first. So do not let the calls wait for each other.
 	//
 	// The context has no deadline. It is canceled when the transport gives up the attempt, or just before it calls Close, so
 	// it also serves the goroutines of the connection. If Connect returns an error, it must release what it has acquired,
@@ -81,7 +84,7 @@ type Conn interface {
 
 // Listen connects to the broker, and returns a transport whose address is addr. The network of addr is any name that the
 // nodes agree on, such as "mqtt". The rest of addr names the node's inbox. It must be unique among the nodes, and consist of
-// 1 to 64 ASCII letters, digits, hyphens and underscores.
+// 1 to 64 ASCII letters, digits, hyphens and underscores. The name "_any_" is reserved.
 //
 // Listen returns once a message of b.MaxMessage bytes has come back through the inbox. It fails if the broker is down, so
 // that a wrong URL, password or size is noticed at the start. The error then wraps that of Connect or Publish, or ctx.Err().
@@ -126,6 +129,8 @@ func checkArguments(addr transport.Addr, b Broker, o streamtransport.Options) er
 	var errs []error
 	if !isName(addr.String()) {
 		errs = append(errs, errBadName)
+	} else if addr.String() == lobbyInbox {
+		errs = append(errs, errReservedName)
 	} else if _, err := addr.MarshalText(); err != nil {
 		errs = append(errs, err)
 	}

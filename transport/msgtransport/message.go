@@ -98,6 +98,8 @@ var (
 	errForeign   = errors.New("it comes from another program, or the broker has altered it")
 	errMalformed = errors.New("its header is malformed")
 	errBadName   = fmt.Errorf("the name of an inbox must consist of 1 to %d ASCII letters, digits, '-' or '_'", maxName)
+
+	errReservedName = fmt.Errorf("the inbox %q is reserved for the seed \"*\", so no node can have that name", lobbyInbox)
 )
 
 // decode sets m from data, to which its name and payload then refer.

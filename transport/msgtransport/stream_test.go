@@ -251,6 +251,7 @@ func TestDialErrors(t *testing.T) {
 		`no node named "nobody" answers`: addr("nobody"),
 		`in the network "tcp"`:           transport.MakeAddr("tcp", "10.0.0.1:7946"),
 		"letters, digits":                addr("a/#"),
+		"is reserved":                    addr(lobby),
 	} {
 		bubble(t, fmt.Sprint(to), func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // as in a node
