@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"net/url"
 	"slices"
@@ -24,7 +25,7 @@ import (
 const (
 	seedTTL         = 30 * time.Second // how long the address of a dead node remains
 	refreshInterval = seedTTL / 3
-	requestTimeout  = 5 * time.Second
+	requestTimeout  = 5 * time.Second  // for one round trip
 	leaveAfter      = 10 * time.Second // how long JetStream may be unavailable on one server; outlasts most elections
 	maxStreamBytes  = 1 << 20          // about 10,000 addresses; beyond that, the stream keeps those that were refreshed last
 	maxAddrLength   = 512              // in bytes; the broker closes a connection that uses a very long subject
@@ -67,7 +68,8 @@ var _ resolver.Watcher = (*Resolver)(nil)
 // The options supply credentials, TLS and the like. Errors do not quote the passwords in urls.
 //
 // The resolver reconnects without limit, and waits for each server for [nats.Timeout], which is two seconds by default. It also
-// leaves a server on which JetStream stays unavailable.
+// leaves a server on which JetStream stays unavailable. With several URLs, the timeout also limits the lookup of each name, unless the
+// options have a custom dialer. Give such a dialer the names with [nats.SkipHostLookup], and let it limit the lookups.
 //
 // The resolver owns its connection, because it needs other settings than the defaults of the NATS client.
 func OpenResolver(urls, cluster string, options ...nats.Option) (*Resolver, error) {
@@ -92,6 +94,9 @@ func OpenResolver(urls, cluster string, options ...nats.Option) (*Resolver, erro
 		nats.MaxReconnects(-1),      // the default gives up for good after 60 attempts
 		nats.IgnoreAuthErrorAbort(), // the default gives up for good when a server rejects the credentials twice
 		nats.ReconnectBufSize(-1),   // the default would hold requests during an outage instead of failing them
+	}
+	if len(servers) > 1 {
+		required = append(required, limitLookups)
 	}
 	options = slices.Concat(defaults, options, required)
 	if r.conn, err = nats.Connect(urls, append(options, r.addHandlers)...); err != nil {
@@ -135,6 +140,48 @@ func parseResolverURLs(list string) (servers []*url.URL, err error) {
 		return nil, fmt.Errorf("the URL is empty; %w", errResolverURL)
 	}
 	return servers, nil
+}
+
+// limitLookups is a [nats.Option] that replaces the client's lookups of names, which have no timeout. A name server that does not
+// respond would otherwise hold up the remaining servers.
+func limitLookups(o *nats.Options) error {
+	if o.CustomDialer != nil || o.SkipHostLookup {
+		return nil
+	}
+	d := lookupDialer{Dialer: *cmp.Or(o.Dialer, new(net.Dialer)), shuffles: !o.NoRandomize}
+	d.Timeout = cmp.Or(d.Timeout, o.Timeout, nats.DefaultTimeout)
+	if o.AllowMultipathTCP != nil {
+		d.SetMultipathTCP(*o.AllowMultipathTCP)
+	}
+	o.CustomDialer, o.SkipHostLookup = d, true
+	return nil
+}
+
+// A lookupDialer divides its timeout among the addresses of a name, as the client does. A [net.Dialer] alone would spend all
+// of two seconds on a first address that does not respond.
+type lookupDialer struct {
+	net.Dialer
+	shuffles bool
+}
+
+func (d lookupDialer) Dial(network, address string) (conn net.Conn, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), d.Timeout)
+	defer cancel()
+	host, port, _ := net.SplitHostPort(address)
+	ips, err := cmp.Or(d.Resolver, net.DefaultResolver).LookupHost(ctx, host)
+	if err != nil {
+		return nil, err
+	}
+	if d.shuffles {
+		rand.Shuffle(len(ips), func(i, j int) { ips[i], ips[j] = ips[j], ips[i] })
+	}
+	d.Timeout /= time.Duration(len(ips))
+	for _, ip := range ips {
+		if conn, err = d.Dialer.Dial(network, net.JoinHostPort(ip, port)); err == nil {
+			break
+		}
+	}
+	return conn, err
 }
 
 // diagnoseServers tries each server of a list alone, and returns their errors. The client reports only the last error, so a
@@ -264,13 +311,13 @@ func (r *Resolver) addFirst(ctx context.Context, subject string) (err error) {
 // with a lookup.
 func (r *Resolver) add(ctx context.Context, subject string, mayBeNew bool) (err error) {
 	defer func() { r.observe(err) }()
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
 	if mayBeNew {
 		if err := r.ensureStream(ctx); err != nil {
 			return err
 		}
 	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	if _, err := r.js.Publish(ctx, subject, nil); err != nil {
 		return err
 	}
@@ -282,7 +329,7 @@ func (r *Resolver) add(ctx context.Context, subject string, mayBeNew bool) (err 
 
 // ensureStream creates the stream if it is missing. An operator may create it instead, and deny that to the nodes.
 func (r *Resolver) ensureStream(ctx context.Context) error {
-	_, err := r.js.Stream(ctx, r.stream)
+	_, err := r.findStream(ctx)
 	if !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
 	}
@@ -301,8 +348,16 @@ func (r *Resolver) ensureStream(ctx context.Context) error {
 	}
 }
 
+func (r *Resolver) findStream(ctx context.Context) (jetstream.Stream, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	return r.js.Stream(ctx, r.stream)
+}
+
 // createStream succeeds if another node has just created the stream.
 func (r *Resolver) createStream(ctx context.Context, replicas int) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	_, err := r.js.CreateStream(ctx, jetstream.StreamConfig{
 		Name:              r.stream,
 		Subjects:          []string{r.prefix + "*"},
@@ -319,12 +374,12 @@ func (r *Resolver) createStream(ctx context.Context, replicas int) error {
 
 func (r *Resolver) remove(ctx context.Context, subject string) (err error) {
 	defer func() { r.observe(err) }()
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	stream, err := r.js.Stream(ctx, r.stream)
+	stream, err := r.findStream(ctx)
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	if err := stream.Purge(ctx, jetstream.WithPurgeSubject(subject)); err != nil {
 		return err
 	}
@@ -359,12 +414,12 @@ func (r *Resolver) Resolve(ctx context.Context) ([]transport.Addr, error) {
 
 // list returns the addresses in a stable order, and skips the subjects that hold none.
 func (r *Resolver) list(ctx context.Context) ([]transport.Addr, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	stream, err := r.js.Stream(ctx, r.stream)
+	stream, err := r.findStream(ctx)
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	info, err := stream.Info(ctx, jetstream.WithSubjectFilter(r.prefix+"*"))
 	if err != nil {
 		return nil, err

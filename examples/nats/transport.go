@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/url"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -138,14 +140,14 @@ func (b *natsBroker) connect(ctx context.Context, prepare func(*nats.Conn) error
 		err  error
 	}
 	var errs []error
-	for _, server := range servers {
+	for i, server := range servers {
 		if err := ctx.Err(); err != nil {
 			return natsConn{}, err
 		}
 		// The client takes no context. An abandoned attempt continues until its timeout, and then releases its connection.
 		done := make(chan result)
 		go func() {
-			conn, err := b.connectTo(ctx, server, prepare)
+			conn, err := b.connectTo(ctx, server, prepare, i == len(servers)-1)
 			select {
 			case done <- result{conn, err}:
 			case <-ctx.Done():
@@ -168,7 +170,15 @@ func (b *natsBroker) connect(ctx context.Context, prepare func(*nats.Conn) error
 }
 
 // connectTo connects to one server, calls prepare, and waits until the server has processed the resulting requests.
-func (b *natsBroker) connectTo(ctx context.Context, server *url.URL, prepare func(*nats.Conn) error) (natsConn, error) {
+func (b *natsBroker) connectTo(ctx context.Context, server *url.URL, prepare func(*nats.Conn) error, isLast bool) (natsConn, error) {
+	if !isLast && !b.options.SkipHostLookup {
+		// The client's own lookup has no timeout, so a name server that does not respond would hold up the remaining servers.
+		lookup, cancel := context.WithTimeout(ctx, cmp.Or(b.options.Timeout, nats.DefaultTimeout))
+		defer cancel()
+		if _, err := net.DefaultResolver.LookupHost(lookup, server.Hostname()); os.IsTimeout(err) {
+			return natsConn{}, err
+		}
+	}
 	c := natsConn{prefix: b.prefix, host: server.Host, denials: new(sync.Map)}
 	c.working, c.fail = context.WithCancelCause(ctx)
 
