@@ -27,6 +27,7 @@ plugins() {
 	.ci/published env -u GOWORK go -C "$out/plugins" test -count=1 -run='^TestProgram$' .
 	go -C examples/plugins test -count=1 -v -timeout=45m .
 	CGO_ENABLED=1 go -C examples/plugins test -count=1 -v -timeout=45m -race -short .
+	need_root # otherwise the tests that drop packets may have been skipped
 }
 
 # proxies checks watches and gRPC links behind nginx. They stay idle for longer than its default timeout.

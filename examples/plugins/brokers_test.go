@@ -47,6 +47,15 @@ func (k kind) listen(t testing.TB, addr string, n int) (ts []transport.Transport
 	return ts
 }
 
+// tryListen returns the error of Listen, and closes the transport if there is none.
+func tryListen(t testing.TB, name string, b msgtransport.Broker) error {
+	tr, err := msgtransport.Listen(patient(t), transport.MakeAddr("broker", name), b, nil)
+	if err != nil {
+		return err
+	}
+	return tr.Close()
+}
+
 // connect uses an adapter without msgtransport. The connection lasts until the test ends.
 func connect(t testing.TB, b msgtransport.Broker, inbox string, deliver func([]byte)) msgtransport.Conn {
 	t.Helper()

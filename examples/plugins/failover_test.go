@@ -108,15 +108,25 @@ func silence(_ *trial, f *front) { f.silence() }
 // darken makes a front drop all packets, as a host without power does. A socket filter does that for new connections.
 func darken(r *trial, f *front) {
 	f.silence()
-	socket, err := f.listener.(*net.TCPListener).SyscallConn()
-	check(r, err)
-	dropAll := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
-	//lint:ignore SA1019 the replacement would be a further direct dependency
-	check(r, socket.Control(func(fd uintptr) { err = syscall.AttachLsf(int(fd), dropAll) }))
-	check(r, err)
+	dropPackets(r, f.listener.(*net.TCPListener))
 	if _, err := net.DialTimeout("tcp", f.addr, 100*time.Millisecond); !os.IsTimeout(err) && !errors.Is(err, context.DeadlineExceeded) {
 		r.Fatalf("a dial of a dark host returned %v, want a timeout", err)
 	}
+}
+
+// dropPackets makes a socket discard every packet that arrives. Some kernels allow that only to root. For another user, the test
+// is then skipped.
+func dropPackets(t testing.TB, socket syscall.Conn) {
+	t.Helper()
+	raw, err := socket.SyscallConn()
+	check(t, err)
+	dropAll := []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K}}
+	//lint:ignore SA1019 the replacement would be a further direct dependency
+	check(t, raw.Control(func(fd uintptr) { err = syscall.AttachLsf(int(fd), dropAll) }))
+	if errors.Is(err, syscall.EPERM) {
+		t.Skip("on this kernel, the test needs root for a socket filter")
+	}
+	check(t, err)
 }
 
 // loseAddresses gives the nodes one name, whose first address goes dark, and whose second one goes silent.

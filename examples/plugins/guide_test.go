@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
@@ -17,6 +18,9 @@ import (
 func nearbyRedis(opts redis.Options, cluster string, hosts []string) msgtransport.Broker {
 	opts.MaxRetries, opts.DialerRetries = -1, 1 // msgtransport retransmits and reconnects
 	return msgtransport.Broker{Connect: func(ctx context.Context, inbox string, deliver func([]byte)) (msgtransport.Conn, error) {
+		if strings.ContainsAny(cluster, ":*?") { // the permissions for one cluster would cover another
+			return nil, fmt.Errorf("the cluster name %q must not contain ':', '*' or '?'", cluster)
+		}
 		var errs []error
 		for _, host := range hosts {
 			server := opts
@@ -69,7 +73,8 @@ func (c *nearbyConn) receive(subscribed chan<- struct{}, deliver func([]byte)) e
 // checkRole fails on a replica, which accepts PUBLISH but keeps the message to itself.
 func (c *nearbyConn) checkRole() error {
 	hello := redis.NewMapStringInterfaceCmd(c.ctx, "HELLO")
-	if c.client.Process(c.ctx, hello) == nil && hello.Val()["role"] == "replica" {
+	c.client.Process(c.ctx, hello)
+	if role := hello.Val()["role"]; role == "replica" || role == "slave" { // Dragonfly uses the second word
 		return errors.New("the server is a replica")
 	}
 	return hello.Err()

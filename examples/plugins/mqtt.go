@@ -11,17 +11,23 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	mqtt "github.com/eclipse/paho.mqtt.golang"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 )
 
-// mqttHostTimeout is the time for each of several servers. The client's default is 30 seconds, so a first server that does
-// not respond would use up the time of every call of Connect.
+// mqttHostTimeout is how long each of several servers may take to accept the connection, and again to accept the subscription.
+// The client's default is 30 seconds, so a first server that does not respond would use up the time of every call of Connect.
 const mqttHostTimeout = 5 * time.Second
 
-// MQTT returns an MQTT broker for [msgtransport.Listen]. Each node subscribes to the topic grapevine/CLUSTER/INBOX, so the
-// name of the cluster must not contain the wildcards '+' and '#'.
+var errMQTTTimeout = fmt.Errorf("no response within %v", mqttHostTimeout)
+
+// MQTT returns an MQTT broker for [msgtransport.Listen]. Each node subscribes to the topic grapevine/CLUSTER/INBOX.
+//
+// The name of the cluster must be valid in a topic, and so must be UTF-8 without '+', '#' and control characters. It must not
+// contain '/' either, because the permissions for one cluster would then cover another.
 //
 // Leave the client ID of opts empty, so that the server assigns one to each connection. With the seed "*", a node may open
 // a second connection, for the inbox "_any_", and the server closes the older of two connections that have the same ID. A
@@ -42,19 +48,26 @@ func MQTT(opts *mqtt.ClientOptions, cluster string) msgtransport.Broker {
 	options.Store = nil // calls of Connect overlap, so each client needs its own
 
 	return msgtransport.Broker{Connect: func(ctx context.Context, inbox string, deliver func([]byte)) (msgtransport.Conn, error) {
+		if strings.ContainsAny(cluster, "/+#") || strings.ContainsFunc(cluster, unicode.IsControl) || !utf8.ValidString(cluster) {
+			return nil, fmt.Errorf("the cluster name %q must be one level of a topic: UTF-8 without '/', '+', '#' and control characters", cluster)
+		}
 		servers := mqttServers(ctx, options)
 		if len(servers) == 0 { // AddBroker ignores a URL that it cannot parse
 			return nil, errors.New("the MQTT options have no valid URL of a broker")
 		}
 		// The client could try the servers itself, but would report only the last error, and would not stop when ctx is canceled.
 		var errs []error
-		for _, server := range servers {
+		allTimedOut := true
+		for i, server := range servers {
+			// If no server has responded in time, they may all be distant, so the last one gets the rest of the call.
+			hasTimeout := i < len(servers)-1 || !allTimedOut
 			c := &mqttConn{prefix: "grapevine/" + cluster + "/"}
-			err := c.open(ctx, server, c.prefix+inbox, deliver, len(servers) > 1)
+			err := c.open(ctx, server, c.prefix+inbox, deliver, hasTimeout)
 			if err == nil {
 				return c, nil
 			}
 			c.Close()
+			allTimedOut = allTimedOut && errors.Is(err, errMQTTTimeout)
 			errs = append(errs, mqttError(server.Servers[0], err))
 			if ctx.Err() != nil {
 				break
@@ -123,9 +136,14 @@ type mqttConn struct {
 // open connects to the only server of options, and subscribes to topic.
 func (c *mqttConn) open(ctx context.Context, options mqtt.ClientOptions, topic string, deliver func([]byte), hasTimeout bool) error {
 	c.ctx, c.fail = context.WithCancelCause(ctx)
+	step := func(token mqtt.Token) error {
+		if hasTimeout {
+			timer := time.AfterFunc(mqttHostTimeout, func() { c.fail(errMQTTTimeout) })
+			defer timer.Stop()
+		}
+		return c.wait(token)
+	}
 	if hasTimeout {
-		timer := time.AfterFunc(mqttHostTimeout, func() { c.fail(fmt.Errorf("no response within %v", mqttHostTimeout)) })
-		defer timer.Stop()
 		// The client cannot be interrupted while it connects, so only its own timeout releases the socket.
 		dialer := *cmp.Or(options.Dialer, new(net.Dialer)) // SetConnectTimeout would change the caller's
 		options.SetDialer(&dialer).SetConnectTimeout(mqttHostTimeout + time.Second)
@@ -139,11 +157,11 @@ func (c *mqttConn) open(ctx context.Context, options mqtt.ClientOptions, topic s
 	})
 	c.client = mqtt.NewClient(&options)
 
-	if err := c.wait(c.client.Connect()); err != nil {
+	if err := step(c.client.Connect()); err != nil {
 		return err
 	}
 	token := c.client.Subscribe(topic, 0, func(_ mqtt.Client, m mqtt.Message) { deliver(m.Payload()) })
-	err := c.wait(token)
+	err := step(token)
 	if err == nil && token.(*mqtt.SubscribeToken).Result()[topic] == 0x80 { // the client reports no error for this code
 		return fmt.Errorf("the subscription to %s was refused", topic)
 	}

@@ -45,6 +45,14 @@ func dialNameServer(context.Context, string, string) (net.Conn, error) {
 	return client, nil
 }
 
+// silentResolver returns a resolver whose name server never responds. By default, a lookup gives up after ten seconds.
+func silentResolver() *net.Resolver {
+	return &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
+		silent, _ := net.Pipe()
+		return silent, nil
+	}}
+}
+
 // A front stands for a host, a name or a virtual IP address in front of a server. Unlike a proxy, it can fail in several
 // ways, lead to another server, and add latency. It is safe for concurrent use.
 type front struct {

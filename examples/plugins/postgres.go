@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// These are the default and the limit of the time for each host, and for each IP address of a name. The client sets
-	// no limit, so a first host that does not respond would use up the 30 seconds of every call of Connect.
-	postgresHostTimeout    = 5 * time.Second
-	postgresMaxHostTimeout = 10 * time.Second
-
 	// postgresQueue is the number of messages that can wait for the next statement. Publish blocks while the queue is full.
 	postgresQueue = 256
+
+	// postgresKeepaliveSQL makes the server end a session 25 seconds after its client has become unreachable. By default, the
+	// session would count toward the limit of connections for two hours, and so could keep the node from reconnecting.
+	postgresKeepaliveSQL = `SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3;
+		SET tcp_user_timeout = '25s';`
 )
 
 // Postgres returns a broker on PostgreSQL's NOTIFY for [msgtransport.Listen]. All nodes must use the same database. Each
@@ -33,14 +33,14 @@ const (
 // own, so it does not work through a pooler in transaction mode.
 //
 // Notifications do not leave their server, so all nodes must be on the primary. A node uses the first host of config that
-// is not read-only, and leaves a host that becomes read-only.
+// is writable. If there is none, it uses a primary that is read-only, as a managed one is when its disk is nearly full.
 //
 // A notification holds less than 8,000 bytes of text, so a message has at most 5,997 bytes, which are 7,996 in base64.
 func Postgres(config *pgx.ConnConfig, cluster string) msgtransport.Broker {
 	config = config.Copy()
-	config.ConnectTimeout = min(cmp.Or(config.ConnectTimeout, postgresHostTimeout), postgresMaxHostTimeout)
+	limitPostgresHosts(&config.Config)
 	return msgtransport.Broker{MaxMessage: 5997, Connect: func(ctx context.Context, inbox string, deliver func([]byte)) (msgtransport.Conn, error) {
-		c := &postgresConn{cluster: cluster, queue: make(chan postgresMessage, postgresQueue)}
+		c := &postgresConn{cluster: cluster, queue: make(chan postgresMessage, postgresQueue), readOnly: make(chan time.Time, 1)}
 		c.ctx, c.fail = context.WithCancelCause(ctx)
 		if err := c.open(config, inbox, deliver); err != nil {
 			c.Close()
@@ -59,9 +59,38 @@ func Postgres(config *pgx.ConnConfig, cluster string) msgtransport.Broker {
 	}}
 }
 
+// limitPostgresHosts keeps a host that does not respond from using up the 30 seconds of a call of Connect. Each IP address gets
+// connect_timeout, or five seconds by default, but no more than leaves time for the last host.
+func limitPostgresHosts(config *pgconn.Config) {
+	spares := make(map[string]bool) // the client may list a host with and without TLS
+	for _, host := range config.Fallbacks {
+		if host.Host != config.Host || host.Port != config.Port {
+			spares[fmt.Sprint(host.Host, ":", host.Port)] = true
+		}
+	}
+	limit := max(10*time.Second, 25*time.Second/time.Duration(max(1, len(spares))))
+	config.ConnectTimeout = min(cmp.Or(config.ConnectTimeout, 5*time.Second), limit)
+	if len(spares) == 0 {
+		return
+	}
+	// The client looks up all names before it tries the first host, and ConnectTimeout does not apply to the lookups.
+	lookup := config.LookupFunc
+	config.LookupFunc = func(ctx context.Context, host string) ([]string, error) {
+		start := time.Now()
+		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		ips, err := lookup(ctx, host)
+		if err != nil && time.Since(start) >= time.Second {
+			return []string{host}, nil // the dial looks it up again, within the time for that host
+		}
+		return ips, err
+	}
+}
+
 type postgresConn struct {
-	cluster string
-	queue   chan postgresMessage
+	cluster  string
+	queue    chan postgresMessage
+	readOnly chan time.Time // receives the server's start time, which identifies it, while the server is read-only
 
 	ctx  context.Context // canceled when the connection fails or closes, with the first error as its cause
 	fail context.CancelCauseFunc
@@ -80,29 +109,41 @@ func (c *postgresConn) open(config *pgx.ConnConfig, inbox string, deliver func([
 	}
 	var listenErr, notifyErr error
 	var wg sync.WaitGroup
-	wg.Go(func() { listenErr = c.startSession(listening, "LISTEN "+c.channel(inbox), c.receive) })
-	wg.Go(func() { notifyErr = c.startSession(config.Copy(), "", c.send) })
+	wg.Go(func() { listenErr = c.startSession(listening, "LISTEN "+c.channel(inbox)+";", c.receive) })
+	wg.Go(func() { notifyErr = c.startSession(config, "", c.send) })
+	go func() { c.fail(c.followPrimary(config)) }()
 	wg.Wait()
 	return cmp.Or(listenErr, notifyErr)
 }
 
-// startSession connects to the first host that accepts the statement setup, if any, and is not read-only. It then calls
-// run on a new goroutine, whose error closes the connection. It modifies config.
-func (c *postgresConn) startSession(config *pgx.ConnConfig, setup string, run func(*pgx.Conn) error) error {
+// connectPostgres opens a session on the first writable host that accepts the statements in setup, or else on a read-only primary.
+func connectPostgres(ctx context.Context, config *pgx.ConnConfig, setup string) (*pgx.Conn, error) {
 	validate := config.ValidateConnect
+	config = config.Copy()
 	// The client calls this function within the timeout of a host, and tries the next host after an error.
 	config.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		if setup != "" {
-			if err := conn.Exec(ctx, setup).Close(); err != nil {
+		results, err := conn.Exec(ctx, postgresKeepaliveSQL+setup+"SHOW transaction_read_only").ReadAll()
+		if err != nil {
+			return err
+		}
+		if validate != nil { // may be for target_session_attrs=read-write, which the URL has for the sake of a pool
+			if err := validate(ctx, conn); err != nil && !errors.Is(err, pgconn.ErrReadOnlyConnection) {
 				return err
 			}
 		}
-		if err := pgconn.ValidateConnectTargetSessionAttrsReadWrite(ctx, conn); err != nil || validate == nil {
-			return err
+		if string(results[len(results)-1].Rows[0][0]) == "off" {
+			return nil
 		}
-		return validate(ctx, conn)
+		// This function accepts a standby, which is of no use here. For a primary it returns a NotPreferredError, which makes the
+		// client come back to this host if it finds no other.
+		return cmp.Or(pgconn.ValidateConnectTargetSessionAttrsPreferStandby(ctx, conn), pgconn.ErrStandbyConnection)
 	}
-	conn, err := pgx.ConnectConfig(c.ctx, config)
+	return pgx.ConnectConfig(ctx, config)
+}
+
+// startSession opens a session, and calls run on a new goroutine, whose error closes the connection.
+func (c *postgresConn) startSession(config *pgx.ConnConfig, setup string, run func(*pgx.Conn) error) error {
+	conn, err := connectPostgres(c.ctx, config, setup)
 	if err != nil {
 		return err
 	}
@@ -136,10 +177,9 @@ func (c *postgresConn) Publish(inbox string, message []byte) error {
 	return context.Cause(c.ctx)
 }
 
-// notifySQL sends notifications, and reports whether the server is read-only. A switchover can make the old primary
-// read-only without ending its sessions. NOTIFY still works there, but does not reach the nodes on the new primary.
+// notifySQL sends notifications, and reports whether the server is read-only, and when it has started.
 const notifySQL = `
-SELECT current_setting('transaction_read_only')::boolean, count(pg_notify(channel, payload))
+SELECT current_setting('transaction_read_only')::boolean, pg_postmaster_start_time(), count(pg_notify(channel, payload))
 FROM unnest($1::text[], $2::text[]) AS messages (channel, payload)`
 
 // send publishes all waiting messages in each round trip, until the first error.
@@ -153,16 +193,49 @@ func (c *postgresConn) send(conn *pgx.Conn) error {
 				channels, payloads = append(channels, m.channel), append(payloads, m.payload)
 			}
 			var isReadOnly bool
-			if err := conn.QueryRow(c.ctx, notifySQL, channels, payloads).Scan(&isReadOnly, nil); err != nil {
+			var startedAt time.Time
+			if err := conn.QueryRow(c.ctx, notifySQL, channels, payloads).Scan(&isReadOnly, &startedAt, nil); err != nil {
 				return err
 			}
-			if isReadOnly {
-				return errors.New("the server has become read-only, so it is no longer the primary")
+			if isReadOnly && len(c.readOnly) == 0 {
+				c.readOnly <- startedAt
 			}
 		case <-c.ctx.Done():
 			return c.ctx.Err()
 		}
 	}
+}
+
+// followPrimary returns an error once the server is read-only and a new session leads to another one. A switchover can make the
+// old primary read-only without ending its sessions. NOTIFY still works there, but does not reach the nodes on the new primary.
+func (c *postgresConn) followPrimary(config *pgx.ConnConfig) error {
+	for pause := time.Second; ; pause = min(2*pause, 10*time.Second) {
+		select {
+		case current := <-c.readOnly:
+			if best, err := postgresStartTime(c.ctx, config); err == nil && !best.Equal(current) {
+				return errors.New("the server is read-only, and another one is the primary")
+			}
+		case <-c.ctx.Done():
+			return c.ctx.Err()
+		}
+		select {
+		case <-time.After(pause):
+		case <-c.ctx.Done():
+		}
+	}
+}
+
+// postgresStartTime returns the start time of the server to which a new session leads.
+func postgresStartTime(ctx context.Context, config *pgx.ConnConfig) (startedAt time.Time, err error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	conn, err := connectPostgres(ctx, config, "")
+	if err != nil {
+		return time.Time{}, err
+	}
+	defer conn.Close(ctx)
+	err = conn.QueryRow(ctx, "SELECT pg_postmaster_start_time()").Scan(&startedAt)
+	return startedAt, err
 }
 
 // Close ends both sessions.

@@ -5,16 +5,19 @@ package main
 // These tests have healthy setups that the handling of failovers must not disturb.
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	mqtt "github.com/eclipse/paho.mqtt.golang"
-	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -91,13 +94,115 @@ func TestSilentDNSForSpareHosts(t *testing.T) {
 	for range 4 {
 		opts.AddBroker("mqtt://spare.test:1")
 	}
-	opts.Dialer.Resolver = &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-		silent, _ := net.Pipe()
-		return silent, nil
-	}}
-	tr, err := msgtransport.Listen(patient(t), transport.MakeAddr("broker", "a"), MQTT(opts, cluster), nil)
+	opts.Dialer.Resolver = silentResolver()
+	check(t, tryListen(t, "a", MQTT(opts, cluster)))
+}
+
+// With the default sslmode, the client of PostgreSQL looks up each name twice, so two spare hosts would take 40 seconds too.
+func TestPostgresWithSilentDNSForSpareHosts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for timeouts")
+	}
+	t.Parallel()
+	s := startServer(t, kindPostgres)
+	config, err := pgxpool.ParseConfig(kindPostgres.url(s.addr+",one.test:1,two.test:1") + "&sslmode=prefer")
 	check(t, err)
-	check(t, tr.Close())
+	config.ConnConfig.LookupFunc = silentResolver().LookupHost
+	t.Run("broker", func(t *testing.T) { check(t, tryListen(t, "a", Postgres(config.ConnConfig, cluster))) })
+	t.Run("store", func(t *testing.T) {
+		pool, err := pgxpool.NewWithConfig(t.Context(), config)
+		check(t, err)
+		defer pool.Close()
+		_, err = OpenPostgresStore(patient(t), pool, "a")
+		check(t, err)
+	})
+}
+
+// The lookup for a single host holds up no other, so it may take its time. Only this function knows the name.
+func TestPostgresWithSlowLookup(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, kindPostgres)
+	config, err := pgx.ParseConfig(kindPostgres.url("service.test"))
+	check(t, err)
+	config.LookupFunc = func(ctx context.Context, _ string) ([]string, error) {
+		time.Sleep(1200 * time.Millisecond)
+		return []string{s.addr}, ctx.Err()
+	}
+	check(t, tryListen(t, "a", Postgres(config, cluster)))
+}
+
+// TestDistantServers uses the longest distance of docs/reference/brokers.md, alone and beside a spare host that is as distant or
+// down. A front does not delay the handshake of TCP. The cases only wait, so they run concurrently.
+func TestDistantServers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for distant servers")
+	}
+	t.Parallel()
+	const roundTrip = 2500 * time.Millisecond
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for _, k := range kinds {
+		wg.Go(func() {
+			t.Run(string(k), func(t *testing.T) {
+				s := startServer(t, k)
+				first := newFront(t, s.addr, roundTrip/2).addr
+				spares := map[string]string{"alone": "", "distant": "," + newFront(t, s.addr, roundTrip/2).addr, "down": "," + closedPort(t)}
+				var wg sync.WaitGroup
+				defer wg.Wait()
+				for name, spare := range spares {
+					wg.Go(func() { t.Run(name, func(t *testing.T) { useDistantServer(t, k, first+spare, name) }) })
+				}
+			})
+		})
+	}
+}
+
+func useDistantServer(t *testing.T, k kind, hosts, name string) {
+	url := k.url(hosts)
+	if k == kindPostgres {
+		url += "&connect_timeout=25"
+	}
+	b, err := parseBackend(url, cluster)
+	check(t, err)
+	check(t, tryListen(t, name, b.broker))
+	if k == kindPostgres {
+		pool, err := pgxpool.New(t.Context(), url)
+		check(t, err)
+		t.Cleanup(pool.Close)
+		store, err := OpenPostgresStore(patient(t), pool, name)
+		check(t, err)
+		check(t, set(patient(t), store, "value"))
+	}
+}
+
+// A last server of MQTT that does not respond must not hide why the first one has refused the node.
+func TestSilentSpareHidesNoReason(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for a timeout")
+	}
+	t.Parallel()
+	wrong := strings.Replace(startServer(t, kindMQTT).url(), password, "wrong", 1)
+	opts := mqtt.NewClientOptions().AddBroker(wrong).AddBroker(listenSilently(t).Addr().String())
+	if err := tryListen(t, "a", MQTT(opts, cluster)); !strings.Contains(fmt.Sprint(err), "not Authorized") {
+		t.Errorf("Listen = %v, want the reason of the first server", err)
+	}
+}
+
+// Dragonfly reports the role of a replica as "slave". The server here is a replica of Redis, and a proxy replaces that word.
+func TestReplicaNamedSlave(t *testing.T) {
+	t.Parallel()
+	rename := func(data []byte, _ bool) []byte {
+		return bytes.ReplaceAll(data, []byte("$4\r\nrole\r\n$7\r\nreplica\r\n"), []byte("$4\r\nrole\r\n$5\r\nslave\r\n"))
+	}
+	p := startProxy(t, startReplica(t, startServer(t, kindRedis)), func() tap { return rename })
+	for file, b := range map[string]msgtransport.Broker{
+		"redis.go":      kindRedis.broker(t, p.addr, cluster),
+		"guide_test.go": nearbyRedis(redis.Options{Password: password}, cluster, []string{p.addr}),
+	} {
+		if err := tryListen(t, "a", b); !strings.Contains(fmt.Sprint(err), "is a replica") {
+			t.Errorf("with the adapter of %s, Listen = %v, want an error that says that the server is a replica", file, err)
+		}
+	}
 }
 
 func TestAmpersandInPasswordParameter(t *testing.T) {
