@@ -23,6 +23,7 @@ type pluginTraits struct {
 	isClockManual   bool           // see clock.Manual
 
 	nameRecorders []simhook.NameRecorder // the layers of the Transport that belong to a test's network
+	machine       simhook.Machine        // the simulated process that the Clock or the Transport belongs to, or nil
 }
 
 // traitsOf asks the plugins of c, which may be nil, for their traits. It returns an error if one of them panics.
@@ -32,7 +33,10 @@ func traitsOf(c *Config) (t pluginTraits, err error) {
 			err = callout.Call(method, func() error { f(); return nil })
 		}
 	}
-	ask("Clock.Unwrap", func() { _, t.isClockManual = plugin.As[clock.Manual](c.Clock) })
+	ask("Clock.Unwrap", func() {
+		_, t.isClockManual = plugin.As[clock.Manual](c.Clock)
+		t.machine, _ = plugin.As[simhook.Machine](c.Clock)
+	})
 	if c.Transport == nil {
 		return t, err
 	}
@@ -42,6 +46,9 @@ func traitsOf(c *Config) (t pluginTraits, err error) {
 	ask("Transport.Unwrap", func() {
 		limiter, _ = plugin.As[transport.FrameLimiter](c.Transport)
 		allower, _ = plugin.As[transport.PlaintextAllower](c.Transport)
+		if t.machine == nil {
+			t.machine, _ = plugin.As[simhook.Machine](c.Transport)
+		}
 		for layer := range plugin.Layers(c.Transport) {
 			if r, ok := layer.(simhook.NameRecorder); ok {
 				t.nameRecorders = append(t.nameRecorders, r)

@@ -104,7 +104,7 @@ func whyUnreached(k fault.Kind, u simhost.Usage, machines bool) string {
 	case k >= fault.ResolverEmpty && k <= fault.ResolverFlap && !u.Resolver:
 		return "the hosts never used Host.Resolver, and the fault does not affect package net"
 	case k >= fault.StoreError && k <= fault.StoreLost && !u.Store:
-		return "the hosts never used Host.Store, and the fault does not affect Host.Dir"
+		return "the hosts never used Host.Store or the store of a node, and the fault does not affect Host.Dir"
 	case k.OfNetwork() && !u.Network:
 		return "no host used the simulated network"
 	}

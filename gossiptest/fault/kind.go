@@ -46,7 +46,7 @@ const (
 	Reorder   // with probability Amount, a frame takes one extra latency and may be overtaken
 
 	// Resolver and store faults, which only gossiptest.Run supports. If Nodes is empty, they affect every node.
-	// Store faults affect Host.Store, not the files in Host.Dir.
+	// Store faults affect Host.Store and any other Config.Store of a node, but no other use of the files in Host.Dir.
 	ResolverEmpty // resolvers return no addresses
 	ResolverStale // resolvers keep returning the addresses from before the fault
 	ResolverSlow  // each lookup takes Amount seconds

@@ -8,6 +8,7 @@ import (
 	"context"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 // Scheduler is an optional interface of a clock.Clock. A node with such a clock starts all its goroutines with the
@@ -71,6 +72,16 @@ type Registry interface {
 	// FirstNodeHost returns the index of the first host of the first cluster that runs nodes. The caller's cluster counts as one.
 	FirstNodeHost() int
 }
+
+// A Machine is a clock.Clock or a transport.Transport that belongs to a simulated process. Its crashes and faults must also reach a
+// store that the application has supplied.
+type Machine interface {
+	// AttachStore returns the store that a node of the process uses in place of s, which is not nil. It does not call s.
+	AttachStore(s Store) storage.Store
+}
+
+// Store is a storage.Store. It has its own type so that only this module can implement [Machine].
+type Store interface{ storage.Store }
 
 // NodeTraits are the settings of a node that decide which other nodes it waits for, and which wait for it.
 type NodeTraits struct {

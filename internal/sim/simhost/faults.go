@@ -77,6 +77,9 @@ func (w *World) updateSynced() {
 			h.store.synced = maps.Clone(h.store.values)
 		case !lost:
 			h.store.synced = nil
+			if a := h.attached.Load(); a != nil {
+				a.unsynced = nil
+			}
 		}
 	}
 }

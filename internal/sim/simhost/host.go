@@ -26,6 +26,8 @@ type Host struct {
 	run   *Run   // nil if the host is down
 	runs  []*Run // processes whose function has not returned yet, including crashed ones
 
+	attached atomic.Pointer[attachedStores] // nil until a node has a store other than that of the host
+
 	used    Usage
 	hasNode atomic.Bool   // Usage.Node, which is set without a lock
 	trace   uint64        // hash of the inputs and outputs of the gossip nodes on this host
@@ -70,6 +72,7 @@ type Run struct {
 	starting   []*func()      // goroutines that have not started yet
 	delayed    []*delayedTask // tasks that Run.delay has scheduled and that have not run yet
 	writes     []*write       // store writes in progress
+	storeCalls []*storeCall   // calls of attached stores in progress
 	// posts holds the calls of Run.Post that have not been executed yet, in call order. While it is not empty,
 	// exactly one task is scheduled to execute the next of them.
 	posts      []*post
@@ -284,6 +287,9 @@ func (r *Run) kill() {
 	}
 	for _, c := range r.waiting {
 		c.finish(errDead)
+	}
+	for _, c := range r.storeCalls {
+		c.cancel()
 	}
 	for _, b := range r.starting {
 		go r.withLabels(*b) // start it anyway, because another goroutine may be waiting for it

@@ -116,6 +116,11 @@ func (w *World) yield() {
 	if seeded.Enabled() { // the seed already decides the order
 		return
 	}
+	w.awaitIdle()
+}
+
+// awaitIdle is like yield, but also waits under the seeded runtime.
+func (w *World) awaitIdle() {
 	c := make(chan struct{})
 	w.wake(func() {
 		if w.stopped {
