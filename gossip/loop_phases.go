@@ -317,6 +317,9 @@ func (l *loop) stop(left []message) error {
 		g.isUnconfirmed.Store(true)
 		l.shutdownLog.unconfirmed()
 	}
+	if l.state.running && g.machine != nil && l.core.MayLoseWrites(func(string) bool { return false }) {
+		g.machine.NoteLastCopies()
+	}
 
 	l.links.closeAll()
 	g.callPort.Stop()

@@ -1,14 +1,11 @@
 package gossiptest
 
-import (
-	"fmt"
-
-	"github.com/grapevine-go/grapevine/gossiptest/fault"
-)
+import "github.com/grapevine-go/grapevine/gossiptest/fault"
 
 // Partition cuts the network between the given hosts of the cluster and all other hosts of the simulation, until
 // the test calls [Cluster.Heal]. The given hosts can still reach each other. Partitions add up, so after Partition(0)
 // and Partition(1), each of the two hosts is alone. Partition panics if no host is given or an index is out of range.
+// A host that is added later is among the other hosts.
 //
 // The effect is that of [fault.Partition], but as with [Cluster.Crash], the partition is a step of the test and not
 // an injected fault: shrinking never removes it, and [Cluster.Converged] does not wait for it to end.
@@ -18,10 +15,7 @@ func (c *Cluster[A]) Partition(hosts ...int) {
 	}
 	f := fault.Fault{Kind: fault.Partition, At: c.sim.Now()}
 	for _, i := range hosts {
-		if i < 0 || i >= c.Len() {
-			panic(fmt.Sprintf("gossiptest: Partition: no host %d in a cluster of %d", i, c.Len()))
-		}
-		f.Nodes = append(f.Nodes, c.first+i)
+		f.Nodes = append(f.Nodes, c.slot(i).index)
 	}
 	heal := c.sim.world.Impose(f)
 	c.sim.mu.Lock()

@@ -12,23 +12,29 @@ import (
 // An aimer holds the faults that begin during an operation of the test instead of at a fixed time; see fault.Aim. It
 // stays empty in a replay, whose schedule already contains those faults with their times. Sim.mu guards it.
 type aimer struct {
-	waiting []fault.Aim   // ordered by From
+	waiting []waitingAim  // ordered by From
 	current *shot         // the shot whose operation has just begun and has not blocked yet, or nil
 	quiets  int           // number of times that Quiet has discarded the aims
-	end     time.Duration // when the last fault that strike has scheduled ends
+	end     time.Duration // when the last fault that strike or extendChaos has scheduled ends
+}
+
+// A waitingAim is an aim, with the call of Chaos that has drawn it.
+type waitingAim struct {
+	fault.Aim
+	period *chaosPeriod
 }
 
 // A shot is a waiting fault (a fault.Aim) that has been assigned to one operation of the test. It records which host
 // serves the operation, so that the fault can be scheduled on that host when the operation begins or succeeds.
 type shot struct {
-	aim    fault.Aim
+	aim    waitingAim
 	host   int // the first host whose application the operation used, or -1
 	quiets int // the value of aimer.quiets when the operation began
 }
 
-func (a *aimer) add(aims ...fault.Aim) {
-	a.waiting = append(a.waiting, aims...)
-	slices.SortStableFunc(a.waiting, func(x, y fault.Aim) int { return cmp.Compare(x.From, y.From) })
+func (a *aimer) add(aim waitingAim) {
+	a.waiting = append(a.waiting, aim)
+	slices.SortStableFunc(a.waiting, func(x, y waitingAim) int { return cmp.Compare(x.From, y.From) })
 }
 
 // touch records that the test is using the application on the given host.
@@ -88,9 +94,16 @@ func (s *Sim) strike(t *shot) {
 	now, hosts := s.Now(), s.world.Len()
 	s.mu.Lock()
 	if t.host < 0 {
-		t.host = int(simnet.Hash(s.seed, saltFaults, uint64(t.aim.From), uint64(now)) % uint64(hosts))
+		draw := simnet.Hash(s.seed, saltFaults, uint64(t.aim.From), uint64(now))
+		t.host = int(draw % uint64(hosts))
+		if left := s.remainingHosts(); len(left) > 0 {
+			t.host = left[draw%uint64(len(left))]
+		}
 	}
 	f, ok := t.aim.Strike(now, t.host)
+	if len(f.Nodes) > 1 { // the aim is for all hosts, which now include the added ones
+		f.Nodes = slices.Clone(t.aim.period.hosts)
+	}
 	if ok = ok && t.quiets == s.aims.quiets; ok {
 		s.schedule = append(s.schedule, f)
 		s.aims.end = max(s.aims.end, f.End())
@@ -101,14 +114,14 @@ func (s *Sim) strike(t *shot) {
 	}
 }
 
-// endAims advances virtual time until all faults that strike has scheduled have ended, including those that it
-// schedules meanwhile. It then discards the faults that are still waiting for an operation.
-func (s *Sim) endAims() {
+// endChaos advances virtual time until all faults that strike and extendChaos have scheduled have ended, including those that
+// they schedule meanwhile. It then discards the faults that are still waiting for an operation or a host.
+func (s *Sim) endChaos() {
 	for {
 		s.mu.Lock()
 		left := s.aims.end - s.Now()
 		if left <= 0 {
-			s.aims.waiting = nil
+			s.aims.waiting, s.periods = nil, nil
 			s.aims.quiets++
 			s.mu.Unlock()
 			return

@@ -73,7 +73,7 @@ func bypassesNetwork(faults fault.Schedule, used []simhost.Usage) bool {
 		}
 	}
 	withNodes := func(hosts []int) int {
-		return distinct(slices.DeleteFunc(slices.Clone(hosts), func(host int) bool { return !used[host].Node }))
+		return distinct(slices.DeleteFunc(slices.Clone(hosts), func(host int) bool { return host >= len(used) || !used[host].Node }))
 	}
 	return nodes > 1 && slices.ContainsFunc(faults, func(f fault.Fault) bool {
 		struck := withNodes(f.Nodes)

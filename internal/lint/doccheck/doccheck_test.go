@@ -86,7 +86,9 @@ func TestReadme(t *testing.T) {
 
 // TestTestingPage checks that the snippets in docs/testing.md match compiled test code.
 func TestTestingPage(t *testing.T) {
-	sources := []string{"gossiptest/docs_test.go", "gossiptest/docs_unit_test.go", "gossiptest/gossipmock/shop_test.go"}
+	sources := []string{
+		"gossiptest/docs_test.go", "gossiptest/docs_rollout_test.go", "gossiptest/docs_unit_test.go", "gossiptest/gossipmock/shop_test.go",
+	}
 	for _, err := range doccheck.Shown(root, "docs/testing.md", sources...) {
 		t.Error(err)
 	}

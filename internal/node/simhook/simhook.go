@@ -78,6 +78,10 @@ type Registry interface {
 type Machine interface {
 	// AttachStore returns the store that a node of the process uses in place of s, which is not nil. It does not call s.
 	AttachStore(s Store) storage.Store
+
+	// NoteLastCopies is called when a node stops with writes that no other node has confirmed. The node reports no error for
+	// those that it has persisted, but they are lost if the machine never returns. NoteLastCopies takes no lock.
+	NoteLastCopies()
 }
 
 // Store is a storage.Store. It has its own type so that only this module can implement [Machine].

@@ -192,7 +192,12 @@ func (l *Set) Cut(n Network, nodes int) {
 	parts := l.Parts(nodes)
 	n.Heal()
 	n.Partition(func(node int) int { return parts[node] })
-	l.Each(fault.OneWay, -1, func(f *fault.Fault) { n.OneWay(f.Nodes, f.To) })
+	l.Each(fault.OneWay, -1, func(f *fault.Fault) { n.OneWay(existing(f.Nodes, nodes), existing(f.To, nodes)) })
+}
+
+// existing returns the list without the nodes that a network of the given size does not have yet.
+func existing(list []int, nodes int) []int {
+	return slices.DeleteFunc(slices.Clone(list), func(node int) bool { return node >= nodes })
 }
 
 // Disturb sets the loss rates, latency factors, bandwidths, MTUs and firewalls of n according to the active faults.
@@ -218,7 +223,7 @@ func (l *Set) eachPair(k fault.Kind, nodes int, set func(a, b int, amount float6
 		if f.Kind != k {
 			continue
 		}
-		for _, a := range f.Nodes {
+		for _, a := range existing(f.Nodes, nodes) {
 			for b := range nodes {
 				if a != b && joins(f, a, b) {
 					set(a, b, l.leastBetween(k, a, b))

@@ -21,6 +21,9 @@ type Lifecycle interface {
 
 // Schedule adds a fault that begins at f.At and lasts for f.For. Faults that begin at the same instant begin in the
 // order in which they were scheduled. All calls must pass the same Lifecycle.
+//
+// The fault may name hosts that do not exist yet. It stops only those that exist when it begins, and has its other effects on a
+// host from the moment that the host is added.
 func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 	w.Locked(func() {
 		i := w.faults.Add(f)
@@ -36,11 +39,17 @@ func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 func IsSilent(k fault.Kind) bool { return k == fault.Silence || k == fault.PowerLoss }
 
 func (w *World) crashHost(k fault.Kind, n int) {
+	if n >= len(w.hosts) {
+		return
+	}
 	life := w.life // the function below runs without w.mu
 	w.async(func() { life.Crash(n, k) })
 }
 
 func (w *World) recoverHost(k fault.Kind, n int, isLast bool) {
+	if n >= len(w.hosts) {
+		return
+	}
 	if IsSilent(k) && !w.faults.Has(fault.Silence, n) && !w.faults.Has(fault.PowerLoss, n) && w.hosts[n].run == nil {
 		w.net.EndSilence(n)
 	}

@@ -51,6 +51,7 @@ type Run struct {
 
 	httpTransport    atomic.Value                       // see NetTransport
 	hasLentTransport atomic.Bool                        // see LendTransport
+	hasLastCopies    atomic.Bool                        // see HasLastCopies
 	startCheck       atomic.Pointer[simhook.StartCheck] // see Clock.AddNode; may be nil
 
 	process *seeded.Process // nil without World.SetMachines
@@ -60,6 +61,7 @@ type Run struct {
 	begun      bool // the function passed to Host.Start has been called
 	dead       bool // the run was halted or has crashed, so its goroutines have no further effect
 	ended      bool // the function passed to Host.Start has returned, or will never be called
+	crashed    bool // Crash has interrupted that function
 	killed     bool // KillProcess has ended the goroutines
 	reaped     bool // gone is closed
 	err        error
@@ -220,6 +222,7 @@ func (r *Run) Crash(silence bool) {
 	if r.dead {
 		return
 	}
+	r.crashed = !r.ended
 	if silence {
 		w.net.Silence(r.host.id)
 		for _, id := range slices.Sorted(maps.Keys(r.endpoint.conns)) {
@@ -232,6 +235,13 @@ func (r *Run) Crash(silence bool) {
 	}
 	r.crashStore()
 	r.kill()
+}
+
+// Crashed reports whether the process has crashed before its function returned.
+func (r *Run) Crashed() bool {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	return r.crashed
 }
 
 // Silence makes a host that is down ignore dials instead of refusing them.

@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
 
-// A group is a set of hosts that were added together, such as a gossiptest.Cluster.
+// A group is a set of hosts that belong together, such as a gossiptest.Cluster.
 type group struct {
 	first    int    // the index of its first host
 	previous *group // nil for the first group
@@ -45,6 +45,15 @@ func (c Clock) AddNode(check simhook.StartCheck, traits simhook.NodeTraits) {
 	c.r.host.hasNode.Store(true)
 	c.r.startCheck.Store(&check)
 }
+
+// NoteLastCopies implements simhook.Machine.
+func (c Clock) NoteLastCopies() { c.r.hasLastCopies.Store(true) }
+
+// NoteLastCopies implements simhook.Machine.
+func (t Transport) NoteLastCopies() { t.r.hasLastCopies.Store(true) }
+
+// HasLastCopies reports whether a node of the run has stopped with writes that no other node has confirmed.
+func (r *Run) HasLastCopies() bool { return r.hasLastCopies.Load() }
 
 // BeforeRun implements simhook.Registry.
 func (c Clock) BeforeRun() { c.r.w.yield() }

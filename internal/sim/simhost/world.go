@@ -121,6 +121,7 @@ type World struct {
 	orphans  orphans
 	err      error
 
+	lastGroup  *group        // the group that was formed last, or nil
 	previewEnd time.Duration // the time at which a preview stops waiting for nodes
 
 	strictTCP  bool               // StrictTCP was called
@@ -147,28 +148,36 @@ func New(opts Options) *World {
 	w.net = simnet.New(opts.Net)
 	w.net.AllowPerInstant(opts.MaxSteps / instantParts)
 	w.faults = activefaults.New(w.net, activefaults.Effects{Apply: w.applyKind, Crash: w.crashHost, Recover: w.recoverHost})
-	w.grow(opts.Net.Hosts)
+	w.addHosts(opts.Net.Hosts, nil)
 	return w
 }
 
-func (w *World) grow(hosts int) {
-	g := &group{first: len(w.hosts), isAwaited: slices.Contains(w.opts.Awaited, len(w.hosts))}
-	if g.first > 0 {
-		g.previous = w.hosts[g.first-1].group
+// addHosts adds hosts to g, or to a new group if g is nil.
+func (w *World) addHosts(hosts int, g *group) {
+	if g == nil && hosts > 0 {
+		g = &group{first: len(w.hosts), previous: w.lastGroup, isAwaited: slices.Contains(w.opts.Awaited, len(w.hosts))}
+		w.lastGroup = g
 	}
 	for range hosts {
 		w.hosts = append(w.hosts, &Host{w: w, id: len(w.hosts), group: g, store: newStore()})
 	}
 }
 
-// Grow adds the given number of hosts, which start out down.
-func (w *World) Grow(hosts int) {
+// Grow adds the given number of hosts, which start out down, and returns the index of the first. They join the group of
+// sibling, or form a new group if that is nil.
+func (w *World) Grow(hosts int, sibling *Host) (first int) {
 	w.lock()
 	defer w.unlock()
+	var g *group
+	if sibling != nil {
+		g = sibling.group
+	}
+	first = len(w.hosts)
 	w.net.Grow(hosts)
-	w.grow(hosts)
+	w.addHosts(hosts, g)
 	w.updateSynced()
 	w.applyFaults() // active faults apply to new hosts, too
+	return first
 }
 
 // Len returns the number of hosts.

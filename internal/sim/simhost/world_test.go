@@ -134,7 +134,7 @@ func TestSleepAfterUnknownSleep(t *testing.T) {
 func TestHostWhileGrowing(t *testing.T) {
 	inWorld(t, 1, 1, func(w *simhost.World) {
 		go func() { w.Host(0) }()
-		w.Grow(1)
+		w.Grow(1, nil)
 	})
 }
 

@@ -1,0 +1,148 @@
+package gossiptest
+
+// This file adds hosts to a cluster and removes them.
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+)
+
+// Add adds a host to the cluster, starts an application on it, and returns the host's index in the cluster, which is the
+// previous value of [Cluster.Len]. The host has a new name, address and store, like a new pod of a Deployment.
+//
+// Add returns once the function passed to [NewCluster] has returned, so a node from grapevine.Start is ready by then. If a
+// fault crashes the host before that, Add waits for its restart. It returns early if the test itself takes the host down.
+// To start several hosts concurrently, give each call its own [Sim.At].
+//
+// The faults of [Sim.Chaos] cover the host, even if Chaos was called earlier.
+func (c *Cluster[A]) Add() int {
+	s := c.sim
+	var sibling *simhost.Host
+	if c.Len() > 0 {
+		sibling = c.machine(0)
+	}
+	host := s.world.Grow(1, sibling)
+	s.mu.Lock()
+	i := c.enlist(host)
+	sl := c.slot(i)
+	sl.isAdding.Store(true)
+	s.mu.Unlock()
+	defer sl.isAdding.Store(false)
+	s.extendChaos(c.number, host)
+	c.start(i)
+	for c.willStart(i) {
+		s.world.Watch(checkInterval)
+	}
+	return i
+}
+
+// willStart reports whether the i'th host is not up, but is starting or will be restarted when a fault ends.
+func (c *Cluster[A]) willStart(i int) bool {
+	if r := c.machine(i).Run(); c.Up(i) || r != nil && isDone(r.Done()) {
+		return false
+	}
+	c.sim.mu.Lock()
+	defer c.sim.mu.Unlock()
+	return !c.slot(i).stopped
+}
+
+// Remove takes the i'th host out of [Host.Resolver], and stops it for good, as [Cluster.Stop] does. No fault restarts the host,
+// [Cluster.Start] does nothing for it, and [Cluster.Converged] ignores it. The other hosts keep their indexes.
+//
+// The host is removed in any case, and a nil error means that it has stopped cleanly. Remove returns an error if:
+//
+//   - the host was down, or had already been removed;
+//   - it was still starting, in which case Remove kills it;
+//   - it crashed while it was stopping;
+//   - the application's Run method returned an error, which is wrapped;
+//   - its node stopped with writes that no other node has confirmed. The error then wraps [gossip.ErrTooFewPeers]. Unlike
+//     Shutdown, Remove reports even writes that the node has persisted, because the host does not return.
+func (c *Cluster[A]) Remove(i int) error {
+	s, sl := c.sim, c.slot(i)
+	name := simhost.Name(sl.index)
+	s.mu.Lock()
+	wasRemoved := sl.isRemoved.Swap(true)
+	sl.stopped = true
+	s.updateSeeds()
+	s.mu.Unlock()
+	r := c.machine(i).Run()
+	switch {
+	case wasRemoved:
+		return fmt.Errorf("remove %s: it has already been removed", name)
+	case r == nil:
+		return fmt.Errorf("remove %s: it was down", name)
+	case !c.Up(i): // the function passed to NewCluster has no context that a stop could cancel
+		c.crash(i, fault.Crash)
+		return fmt.Errorf("remove %s: it was still starting", name)
+	}
+	switch err := c.Stop(i); {
+	case r.Crashed():
+		return fmt.Errorf("remove %s: it crashed while it was stopping", name)
+	case err != nil:
+		return fmt.Errorf("remove %s: %w", name, err)
+	case r.HasLastCopies():
+		return fmt.Errorf("remove %s: %w: no member that stays has confirmed the last writes of its node", name, gossip.ErrTooFewPeers)
+	}
+	return nil
+}
+
+func (c *Cluster[A]) isRemoved(i int) bool { return c.slot(i).isRemoved.Load() }
+
+// serves reports whether the i'th host is up, and is not being removed.
+func (c *Cluster[A]) serves(i int) bool { return !c.isRemoved(i) && c.Up(i) }
+
+// enlist makes a new host of the Sim the last of the cluster, and returns its index there. Sim.mu must be held.
+func (c *Cluster[A]) enlist(host int) (i int) {
+	s := c.sim
+	i = c.Len()
+	slots := append(slices.Clone(*c.slots.Load()), &slot[A]{index: host})
+	c.slots.Store(&slots)
+	for len(s.owners) <= host { // a concurrent call may have yet to enlist an earlier host
+		s.owners = append(s.owners, owner{})
+	}
+	s.owners[host] = owner{c, i}
+	s.updateSeeds()
+	return i
+}
+
+// remainingHosts returns the hosts that have not been removed. s.mu must be held.
+func (s *Sim) remainingHosts() (hosts []int) {
+	for host, o := range s.owners {
+		if o.cluster != nil && !o.cluster.isRemoved(o.i) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
+// seedsPerCluster is the number of hosts of each cluster that Host.Resolver lists.
+const seedsPerCluster = 3
+
+// updateSeeds sets the result of Sim.seeds to the first remaining hosts of each cluster. s.mu must be held.
+func (s *Sim) updateSeeds() {
+	var seeds []int
+	for _, host := range s.remainingHosts() {
+		listed := 0
+		for _, seed := range seeds {
+			if s.owners[seed].cluster == s.owners[host].cluster {
+				listed++
+			}
+		}
+		if listed < seedsPerCluster {
+			seeds = append(seeds, host)
+		}
+	}
+	s.seedHosts.Store(&seeds)
+}
+
+// seeds returns the hosts that Host.Resolver lists. It is called with the lock of s.world held.
+func (s *Sim) seeds() []int {
+	if seeds := s.seedHosts.Load(); seeds != nil {
+		return *seeds
+	}
+	return nil
+}
