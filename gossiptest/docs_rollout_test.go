@@ -43,7 +43,7 @@ func (g Gateway) Issue(ctx context.Context, key string) error {
 }
 
 // rollOut replaces three pods one by one, and then scales down to one pod. It returns the confirmed keys that
-// this pod lacks, and the errors of remove.
+// are missing on this pod, and the errors of remove.
 func rollOut(s *gossiptest.Sim, c *gossiptest.Cluster[Gateway], remove func(pod int) error) (lost []string, unclean error) {
 	var confirmed []string
 	for pod := range 5 {

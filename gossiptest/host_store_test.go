@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -154,6 +155,32 @@ func TestCrashCutsOffOwnStore(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// TestNetworkCrashCutsOffStore is like TestCrashCutsOffOwnStore for the nodes of an ordinary test.
+func TestNetworkCrashCutsOffStore(t *testing.T) {
+	for _, crashes := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			store := new(storage.Memory)
+			opts := &NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }}
+			n := NewNode(t, opts)
+			if err := errors.Join(n.Put(t.Context(), "stored", nil, &gossip.WriteOptions{Stored: true}), n.Put(t.Context(), "last", nil, nil)); err != nil {
+				t.Fatal(err)
+			}
+			if crashes {
+				n.Crash()
+			} else if err := n.Stop(); err != nil {
+				t.Fatal(err)
+			}
+			n = NewNode(t, opts)
+			if _, err := n.WaitFor(t.Context(), "stored", nil); err != nil {
+				t.Fatal(err)
+			}
+			if _, err := n.GetInfo("last"); (err != nil) != crashes {
+				t.Errorf("after a crash: %v; GetInfo of the last write returned %v", crashes, err)
+			}
+		})
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/sim/nethook"
@@ -28,6 +29,8 @@ type endpoint struct {
 	closed   bool
 	silent   bool
 	isUsed   bool // whether it has dialed, waited for a link, or been given a Name
+
+	hasCrashed atomic.Bool // whether Network.Crash has closed it
 }
 
 var (

@@ -301,7 +301,8 @@ func (n *Network) Heal() {
 
 // Crash simulates a crash of the process that owns the endpoint at addr, on a machine that keeps running. The
 // endpoint and its links are closed, so their methods return transport.ErrClosed, and dials to addr are refused
-// until another endpoint listens there. Frames from the endpoint that are still in flight are lost.
+// until another endpoint listens there. Frames from the endpoint that are still in flight are lost. A node that uses the
+// endpoint begins no further writes to its store.
 //
 // The other end of each link learns of the crash one latency later. Its Recv returns the frames that had already
 // arrived, and then a "connection reset" error. Crash does nothing if there is no open endpoint at addr.
@@ -315,6 +316,7 @@ func (n *Network) Crash(addr transport.Addr) {
 		for _, l := range ep.links {
 			l.peer.lostUpTo = n.serial
 		}
+		ep.hasCrashed.Store(true)
 		ep.close(errors.New("connection reset"))
 		n.run()
 	}

@@ -73,7 +73,7 @@ type Registry interface {
 	FirstNodeHost() int
 }
 
-// A Machine is a clock.Clock or a transport.Transport that belongs to a simulated process. Its crashes and faults must also reach a
+// A Machine is a clock.Clock or a transport.Transport that belongs to a simulated process, or to a test's network. Its crashes and faults must also reach a
 // store that the application has supplied.
 type Machine interface {
 	// AttachStore returns the store that a node of the process uses in place of s, which is not nil. It does not call s.

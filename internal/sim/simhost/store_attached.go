@@ -26,7 +26,7 @@ func (c Clock) AttachStore(s simhook.Store) storage.Store { return c.r.attach(s)
 // AttachStore implements simhook.Machine.
 func (t Transport) AttachStore(s simhook.Store) storage.Store { return t.r.attach(s) }
 
-// An attachedStore makes a node's calls to the application's store. They take the same steps as those of a [Store].
+// An attachedStore makes a node's calls to the application's store. A call takes the same steps as a call of a [Store].
 type attachedStore struct {
 	r     *Run
 	store storage.Store
@@ -88,7 +88,7 @@ func (r *Run) noteWrapper(ctx context.Context, key string) {
 	}
 }
 
-// call runs f with a context that ends when the process does. It fails if the process has ended before or during the call.
+// call runs f with a context that is canceled when the process stops. It fails if the process has stopped before or during the call.
 func (s *attachedStore) call(ctx context.Context, what, key string, f func(context.Context, *storeCall) error) (err error) {
 	r := s.r
 	ctx, cancel := context.WithCancel(context.WithValue(ctx, callOf{r.host}, s))
