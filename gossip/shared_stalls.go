@@ -23,7 +23,7 @@ func (v *env) reportStuck(what, hint string) {
 	v.report(nodelog.Event{
 		Level:   slog.LevelWarn,
 		Text:    "application code is stuck",
-		Variant: hint,
+		Variant: what, // each stall is reported only once, so the rate limit must not drop it as a repetition of another
 		Args:    []any{"what", what, "hint", hint},
 	})
 }

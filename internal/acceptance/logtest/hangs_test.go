@@ -174,6 +174,26 @@ func TestStuckCodeIsNamed(t *testing.T) {
 	}
 }
 
+// One lock blocks each callback when its next change arrives. A stall is reported only once, so the log's rate limit must not
+// take these warnings for repetitions.
+func TestCallbacksThatGetStuckInTurnAreAllNamed(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		cfg := config(net, 1)
+		log := recordLog(&cfg)
+		g := start(t, cfg)
+		keys := strings.Fields("route:a route:b route:c route:d route:e route:f route:g route:h")
+		for _, key := range keys {
+			nodetest.Register(t, g, key, func(string, []byte) { <-t.Context().Done() })
+			mustAdd(t, g, key, "up")
+			pass(10 * time.Second)
+		}
+		pass(10 * time.Minute)
+		for _, key := range keys {
+			wantOneLine(t, log, key, stuck)
+		}
+	})
+}
+
 // A namingTransport gives the peer of each link that it dials an authenticated name.
 type namingTransport struct{ transport.Transport }
 
