@@ -18,7 +18,7 @@ func ExampleKey_View() {
 		Zone  string
 		Tasks int
 	}
-	servers := gossip.NewKey("server", gossip.JSON[server](), nil)
+	servers := gossip.NewKey("server", gossip.JSON[server](), &gossip.KeyOptions{Ephemeral: true})
 
 	// SkipGone hides entries whose writer has failed, left or restarted.
 	view, err := servers.View(g, &gossip.ViewOptions[server]{SkipGone: true})
