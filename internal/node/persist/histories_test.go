@@ -250,19 +250,39 @@ func (y *history) apply(rec *core.Record, isRedundant bool) {
 func (y *history) change() {
 	count := oneOf(y, 1, 1, 1, 3, 10, y.keys)
 	y.note("change %d", count)
-	for range count {
-		y.apply(y.newRecord(fmt.Sprint("k", y.rand.IntN(y.keys+4)), y.rand.IntN(5) == 0), false)
+	recs := make([]*core.Record, count)
+	for i := range recs {
+		recs[i] = y.newRecord(fmt.Sprint("k", y.rand.IntN(y.keys+4)), y.rand.IntN(5) == 0)
+		y.apply(recs[i], false)
 	}
-	if y.rand.IntN(2) == 0 {
+	switch y.rand.IntN(4) {
+	case 0:
 		y.await()
+	case 1:
+		y.awaitChanges(recs)
 	}
 }
 
+// await repeats the last write of every key, and waits for the store.
 func (y *history) await() {
 	y.calls++
 	y.note("await %d", y.calls)
 	y.awaited[y.calls] = maps.Clone(y.held)
-	if y.node.Entries.Doubt(); !y.node.Entries.Await(y.calls) {
+	y.node.Entries.Doubt()
+	if !y.node.Entries.Await(y.calls) {
+		y.confirm(y.calls)
+	}
+}
+
+// awaitChanges waits for the writes of recs, and repeats no earlier write.
+func (y *history) awaitChanges(recs []*core.Record) {
+	y.calls++
+	y.note("await %d, for the changes", y.calls)
+	y.awaited[y.calls] = versions{}
+	for _, rec := range recs {
+		y.awaited[y.calls][rec.Key()] = rec.Stamp().Wall
+	}
+	if !y.node.Entries.Await(y.calls) {
 		y.confirm(y.calls)
 	}
 }
@@ -270,16 +290,17 @@ func (y *history) await() {
 func (y *history) confirm(call uint64) {
 	if v := y.awaited[call]; v != nil {
 		y.note("confirmed %d", call)
-		y.addConfirmation(time.Now(), v)
+		y.confirmed = append(y.confirmed, confirmation{time.Now(), v})
 	}
 }
 
-// addConfirmation records that the current process has confirmed v. If reads fail, it may not know what the failover has lost.
-func (y *history) addConfirmation(at time.Time, v versions) {
+// confirmAtStop records that the current process has stopped without an error. If reads fail, it may not know what the failover has lost.
+func (y *history) confirmAtStop() {
+	v := y.held
 	if y.store.hasFailedRead.Load() {
 		maps.DeleteFunc(v, func(_ string, version int64) bool { return version <= y.lostUpTo })
 	}
-	y.confirmed = append(y.confirmed, confirmation{at, v})
+	y.confirmed = append(y.confirmed, confirmation{time.Now().Add(-time.Minute), v})
 }
 
 func (y *history) pass(d time.Duration) { y.node.pass(d) }
@@ -318,7 +339,7 @@ func (y *history) stop() {
 	y.node.stop()
 	err := y.node.Entries.ReportFinal()
 	if y.note("stopped: %v", err); err == nil {
-		y.addConfirmation(time.Now().Add(-time.Minute), y.held)
+		y.confirmAtStop()
 	}
 	y.check()
 	y.start()

@@ -140,3 +140,34 @@ func TestRepeatedDeletionAwaitedLater(t *testing.T) {
 		y.checkOnceConfirmed(t)
 	})
 }
+
+// The failover comes between the check and the Put of another write, so the store has this run's last segment, but not the one before.
+func TestRepeatedDeletionBehindIntactSegment(t *testing.T) {
+	for _, failedLists := range []int{0, 9} {
+		t.Run(fmt.Sprint(failedLists, " failed calls of List"), func(t *testing.T) {
+			withHost(t, func(h *host) {
+				y := quietHistory(h)
+				defer func() { y.node.stop() }()
+				for i := range 200 {
+					y.writeStored(fmt.Sprint("k", i+1), false)
+				}
+				y.pass(20 * time.Second)
+				before := maps.Clone(h.values)
+				y.writeStored("k0", true)
+				lost := maps.Clone(h.values)
+				rec := y.newRecord("k1", false)
+				y.apply(rec, false)
+				y.awaitChanges([]*core.Record{rec})
+				y.pass(10 * time.Millisecond)
+				maps.DeleteFunc(h.values, func(key string, _ []byte) bool { return lost[key] != nil && before[key] == nil })
+
+				if failedLists > 0 {
+					y.store.faults["List"] = fault{count: failedLists}
+					y.pass(time.Second)
+					y.apply(y.newRecord("k2", false), false)
+				}
+				y.wantConfirmedDeletion(t)
+			})
+		})
+	}
+}
