@@ -84,3 +84,31 @@ func TestListOutageErasesNothing(t *testing.T) {
 		})
 	}
 }
+
+// List fails, and a call waits during the shutdown. The larger number of changes makes a rewrite due.
+func TestShutdownDuringListOutage(t *testing.T) {
+	for _, n := range []int{1, 66000} {
+		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				store := &troubledStore{journalStore: newJournalStore()}
+				g := start(t, nodetest.PersistentConfig(net, 1, store))
+				skip := &gossip.WriteOptions{SkipUnchanged: true}
+				nodetest.Must(t, g.Put(t.Context(), "kept:same", nil, skip))
+				pass(25 * time.Minute)
+				store.setFault(refusingAll("List", ""))
+				nodetest.Must(t, g.Put(t.Context(), "kept:same", nil, skip))
+				go func() { _ = g.WaitStored(t.Context()) }() // the shutdown ends it
+				pass(time.Minute)
+				nodetest.Must(t, g.AddInfos(t.Context(), func(yield func(string, gossip.Info) bool) {
+					for i := 0; i < n && yield(fmt.Sprint("kept:", i), gossip.Info{Value: []byte("v")}); i++ {
+					}
+				}))
+				pass(2 * time.Minute)
+				nodetest.Must(t, g.Shutdown(t.Context()))
+				if got := len(store.afterCrash()); got != n+1 {
+					t.Errorf("the store has %d entries, want %d", got, n+1)
+				}
+			})
+		})
+	}
+}

@@ -158,3 +158,35 @@ func TestDeletionOfAnnouncedKeyAfterFailover(t *testing.T) {
 		wantInfo(t, start(t, cfg), "kept:k", "")
 	})
 }
+
+// A versioned write or deletion is newer than the stored value, but loses to an announcement whose stored record a failover has lost.
+func TestVersionedWriteLosesToAnnouncement(t *testing.T) {
+	for _, op := range []string{"delete", "put"} {
+		t.Run(op, func(t *testing.T) {
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				store := newJournalStore()
+				cfg := nodetest.PersistentConfig(net, 1, store)
+				cfg.KeepInfos = nil
+				g := start(t, cfg)
+				pass(25 * time.Minute)
+				nodetest.Must(t, g.Put(t.Context(), "kept:k", []byte("old"), &gossip.WriteOptions{TTL: 30 * time.Minute, Stored: true}))
+				pass(10 * time.Second)
+				opts := &gossip.WriteOptions{Stored: true, Version: g.Clock().Now()}
+				pass(10 * time.Second)
+				store.beginWrite(1)
+				_, err := g.Announce(t.Context(), "kept:k", []byte("new"))
+				nodetest.Must(t, err)
+				pass(3 * time.Second)
+				store.undo(func(_ int, c change) bool { return c.write == 1 })
+				if op == "delete" {
+					nodetest.Must(t, g.Delete(within(t, time.Minute), "kept:k", opts))
+				} else {
+					nodetest.Must(t, g.Put(within(t, time.Minute), "kept:k", []byte("mid"), opts))
+				}
+				cfg = nodetest.PersistentConfig(gossiptest.NewNetwork(nil, nil), 1, &journalStore{values: maps.Clone(store.values)})
+				cfg.KeepInfos = nil
+				wantInfo(t, start(t, cfg), "kept:k", "")
+			})
+		})
+	}
+}

@@ -171,3 +171,19 @@ func TestRepeatedDeletionBehindIntactSegment(t *testing.T) {
 		})
 	}
 }
+
+// A rewrite is due because of a clock step, List fails, and a call waits after a repeated write. Other changes must still reach the store.
+func TestChangesAreStoredWhileRewriteWaitsForList(t *testing.T) {
+	withHost(t, func(h *host) {
+		y := quietHistory(h)
+		defer y.node.stop()
+		y.store.faults["List"] = fault{count: math.MaxInt}
+		y.node.setClock(5 * time.Second)
+		y.apply(y.newRecord("k1", false), false)
+		y.await()
+		y.pass(time.Minute)
+		if _, recs := h.open(h.clone()); len(recs) != 2 {
+			t.Errorf("a minute after the write of k1, the store has %s", describe(recs))
+		}
+	})
+}
