@@ -80,6 +80,7 @@ func TestListOutageErasesNothing(t *testing.T) {
 					}
 				}
 				nodetest.Must(t, g.Put(within(t, c.recovery), "kept:hot", nil, stored))
+				store.capacity.Store(0) // the last write at the shutdown cannot wait for room
 			})
 		})
 	}

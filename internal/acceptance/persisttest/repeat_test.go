@@ -190,3 +190,27 @@ func TestVersionedWriteLosesToAnnouncement(t *testing.T) {
 		})
 	}
 }
+
+// An announcement replaces a stored value, a failover loses the record that ends that value, and the application repeats the announcement.
+func TestRepeatedAnnouncementAfterFailover(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := newJournalStore()
+		cfg := nodetest.PersistentConfig(net, 1, store)
+		cfg.KeepInfos = nil
+		g := start(t, cfg)
+		pass(25 * time.Minute)
+		nodetest.Must(t, g.Put(t.Context(), "kept:k", []byte("old"), &gossip.WriteOptions{TTL: 30 * time.Minute, Stored: true}))
+		pass(20 * time.Second)
+		store.beginWrite(1)
+		_, err := g.Announce(t.Context(), "kept:k", []byte("new"))
+		nodetest.Must(t, err)
+		pass(3 * time.Second)
+		store.undo(func(_ int, c change) bool { return c.write == 1 })
+		_, err = g.Announce(t.Context(), "kept:k", []byte("newer"))
+		nodetest.Must(t, err)
+		nodetest.Must(t, g.WaitStored(within(t, time.Minute)))
+		cfg = nodetest.PersistentConfig(gossiptest.NewNetwork(nil, nil), 1, &journalStore{values: maps.Clone(store.values)})
+		cfg.KeepInfos = nil
+		wantInfo(t, start(t, cfg), "kept:k", "")
+	})
+}

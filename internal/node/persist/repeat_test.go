@@ -187,3 +187,39 @@ func TestChangesAreStoredWhileRewriteWaitsForList(t *testing.T) {
 		}
 	})
 }
+
+// So many changes are pending that the tombstone of k0, which the core has dropped, is left to a rewrite. List fails at first, and
+// then Put does.
+func TestDroppedTombstoneDuringListOutage(t *testing.T) {
+	withHost(t, func(h *host) {
+		y := quietHistory(h)
+		defer func() { y.node.stop() }()
+		y.store.faults["List"] = fault{count: math.MaxInt}
+		y.apply(y.newRecord("k0", true), false)
+		delete(y.node.held, "k0")
+		y.node.core = nil
+		for i := range 1 << 16 {
+			y.apply(y.newRecord(fmt.Sprint("k", i+1), false), false)
+		}
+		y.await()
+		y.pass(5 * time.Second)
+		if len(y.confirmed) > 0 {
+			t.Fatal("confirmed while List fails")
+		}
+		y.store.mu.Lock()
+		y.store.faults = map[string]fault{"Put": {count: 3}}
+		y.store.mu.Unlock()
+		for i := 0; len(y.confirmed) == 0 && i < 3000; i++ {
+			y.pass(100 * time.Millisecond)
+		}
+		if len(y.confirmed) == 0 {
+			t.Fatal("never confirmed")
+		}
+		_, recs := h.open(h.clone())
+		for _, rec := range recs {
+			if rec.Key() == "k0" && rec.Value() != "" {
+				t.Error("the deletion of k0 is confirmed, but a start finds its value")
+			}
+		}
+	})
+}
