@@ -113,3 +113,30 @@ func TestShutdownDuringListOutage(t *testing.T) {
 		})
 	}
 }
+
+// No write is ever repeated. List fails, and a background check runs before the next ordinary write.
+func TestOrdinaryWritesDuringListOutage(t *testing.T) {
+	for _, c := range []struct{ up, idle time.Duration }{{25 * time.Minute, 0}, {time.Second, 10 * time.Second}, {25 * time.Minute, 6 * time.Minute}} {
+		t.Run(fmt.Sprint(c.up, c.idle), func(t *testing.T) {
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				store := &troubledStore{journalStore: newJournalStore()}
+				g := start(t, nodetest.PersistentConfig(net, 1, store))
+				nodetest.Must(t, putStored(g, "kept:a", "v"))
+				pass(c.up)
+				store.setFault(refusingAll("List", ""))
+				pass(c.idle)
+				failed := 0
+				for i := range 5 {
+					if err := g.Put(within(t, time.Minute), fmt.Sprint("kept:", i), []byte("v"), &gossip.WriteOptions{Stored: true}); err != nil {
+						failed++
+					}
+				}
+				if failed > 0 {
+					t.Errorf("%d of 5 writes of new keys are not confirmed; the store has %d entries", failed, len(store.afterCrash()))
+				}
+				store.setFault(nil)
+				nodetest.Must(t, g.WaitStored(within(t, 2*time.Minute)))
+			})
+		})
+	}
+}
