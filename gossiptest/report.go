@@ -32,7 +32,7 @@ type runner struct {
 	progress    atomic.Pointer[progress] // nil until the current run has started
 	current     atomic.Pointer[Sim]      // the run in progress, for the watchdog
 
-	unreported atomic.Pointer[string] // see noteFailure
+	announcesFailure bool // a failure is unexpected, and announceFailure has not printed one yet
 
 	previews previewState
 }
@@ -42,13 +42,12 @@ type runner struct {
 func (r *runner) trySeed(a attempt, i int) bool {
 	r.t.Helper()
 	a.isCompared = r.settings.check == "all" || r.settings.check != "none" && i == 0
-	r.setExitNote(a)
 	first := r.run(a)
 	if r.t.Skipped() { // the run has ended early, so its faults, goals and goroutines say nothing
 		return false
 	}
 	if first.failed() {
-		r.noteFailure(a, first)
+		r.announceFailure(a, first)
 	}
 	twice := a.isCompared || r.settings.check != "none" && first.failed()
 	if twice && !first.leaked && !first.unchecked {
@@ -170,7 +169,7 @@ If you cannot change the code, change the check:
 // fails the test with the full report.
 func (r *runner) report(a attempt, i int, first outcome) {
 	r.t.Helper()
-	r.noteFailure(a, first) // it may be the seed's second run that has failed
+	r.announceFailure(a, first) // it may be the seed's second run that has failed
 	d := r.shrink(a, first, nil)
 	d.o = r.findDivergence(attempt{seed: a.seed, explore: a.explore, replacement: &d.override}, d.o)
 	trace := fmt.Sprintf("%d steps, trace %016x", d.o.log.Len(), d.o.log.Hash())
@@ -194,7 +193,6 @@ func (r *runner) hangText(a attempt, steps int, why string) string {
 	return r.printable(
 		section{major, fmt.Sprintf("gossiptest: %s hangs with seed %d after %d steps. %s", r.name, a.seed, steps, why)},
 		section{major, r.current.Load().earlierFailures()},
-		section{major, r.unreportedText()},
 		section{major, r.earlierHangText(a)},
 		section{verbatim, "\n" + strings.TrimLeft(r.replayText(a), " ")})
 }

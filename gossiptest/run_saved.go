@@ -64,7 +64,6 @@ func (r *runner) replaySaved() bool {
 	if r.settings.seedGiven {
 		return true
 	}
-	defer r.clearExitNote()
 	paths, _ := filepath.Glob(filepath.Join(r.dir, r.filePrefix()+"-*.json"))
 	slices.Sort(paths)
 	for _, path := range paths {
@@ -81,7 +80,6 @@ func (r *runner) replaySaved() bool {
 			continue
 		}
 		a := attempt{seed: k.Seed, explore: k.Explore, replacement: &k.override}
-		r.setExitNote(a)
 		o := r.run(a)
 		if r.t.Skipped() {
 			return false
@@ -106,7 +104,7 @@ func (r *runner) replaySaved() bool {
 		case !o.failedWith(k.Failure):
 			still = fmt.Sprintf("fails differently now (the saved failure was %q)", k.Failure)
 		case k.Tried != nil && r.settings.shrink:
-			r.noteFailure(a, o)
+			r.announceFailure(a, o)
 			d = r.shrink(a, o, k.Tried)
 			r.save(path, a, d)
 		}

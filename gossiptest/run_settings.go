@@ -14,13 +14,32 @@ type settings struct {
 	runs      int
 	seedGiven bool // GOSSIPTEST_SEED is set
 	seed      uint64
-	base      string // from GOSSIPTEST_BASE; hashed with the test name to derive the seeds
+	base      string // the number in GOSSIPTEST_BASE, or "" if it is not set
 	explore   bool
 	check     string
 	shrink    bool
 	shrinkFor time.Duration // time limit for minimizing a failed run; zero means shrinkLimit
 	save      bool
 	strict    bool
+}
+
+// seedSource returns the text from which the seeds of the named test derive.
+func (e settings) seedSource(test string) string {
+	if e.base == "" {
+		return test
+	}
+	return test + " from " + e.base
+}
+
+// seedVariables returns the assignments, in the syntax of a shell, that select the same seeds as e.
+func (e settings) seedVariables() string {
+	switch {
+	case e.seedGiven:
+		return fmt.Sprintf("GOSSIPTEST_SEED=%d", e.seed)
+	case e.base != "":
+		return fmt.Sprintf("GOSSIPTEST_BASE=%s GOSSIPTEST_RUNS=%d", e.base, e.runs)
+	}
+	return fmt.Sprintf("GOSSIPTEST_RUNS=%d", e.runs)
 }
 
 func readSettings(t *testing.T, runs int) settings {
@@ -50,7 +69,7 @@ func readSettings(t *testing.T, runs int) settings {
 		e.runs, e.seedGiven, e.seed, e.explore = 1, true, n, n%2 == 0
 	}
 	if n, ok := number("GOSSIPTEST_BASE"); ok {
-		e.base = fmt.Sprintf(" from %d", n)
+		e.base = strconv.FormatUint(n, 10)
 	}
 	e.shrink = true
 	if text := os.Getenv("GOSSIPTEST_SHRINK"); text != "" {

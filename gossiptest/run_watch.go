@@ -44,7 +44,6 @@ func (r *runner) watch(a attempt) (stop func()) {
 			}
 			if why := st.check(period, r.hangTimeout); why != "" && p.count() == last {
 				fmt.Fprint(os.Stderr, r.hangText(a, p.log.Steps(), why))
-				r.clearExitNote() // the report has the seed
 				os.Exit(2)
 			}
 		}
