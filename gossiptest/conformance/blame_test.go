@@ -270,6 +270,7 @@ var otherRules = map[string]string{
 	"reset-idle/says that a stopped timer was pending":                    "false: the timer was not pending",
 	"many-timers/has a queue for 1,024 functions":                         "AfterFunc must call f once",
 	"silent/keeps the deadline by a timer of its own":                     "If ctx is done, the error must wrap",
+	"crash-during-put/loses a value it has said to keep":                  "If Put returns nil",
 	"reopen/finds what was deleted":                                       "Delete removes key",
 	"shared-frame/masks in place":                                         "Once Send is called, frame is immutable",
 	"close-unblocks-recv/Recv says io.EOF or the like":                    "Once a link or a transport is closed",

@@ -140,6 +140,9 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 		if _, err := fmt.Sscanf(string(got), "%d:", &n); err != nil || !bytes.Equal(got, value(n)) {
 			tr.fatalf("after a crash during Put, Get returned %s, which is not a value that was passed to Put", showValue(got))
 		}
+		if n < oldest {
+			tr.cite(durableRule)
+		}
 		if n < oldest || n > newest {
 			tr.fatalf("after a crash during Put, Get returned value %d, though the Put of value %d had returned before the "+
 				"crash and the last Put to start was of value %d", n, oldest, newest)
