@@ -113,16 +113,16 @@ func (st *stall) judge(d, limit time.Duration, all []string) string {
 	}
 	switch {
 	case st.blocked >= limit-limit/checksPerLimit: // the first check only finds the positions
-		return lookupHangAdvice(own) + describeBlocked(stuck, own, all)
+		return lookupHangAdvice(stuck, own) + describeBlocked(stuck, own, all)
 	case st.total < limit*endlessLimits:
 		return ""
 	case strings.Contains(fmt.Sprint(own), "gossiptest.(*History).Check("):
 		return "The function passed to History.Check is too slow. Each operation with an unknown outcome can double the time of a " +
 			"linearizability check, so record fewer operations, or set ReadOnly in the Options of package linearizability.\n"
 	case len(busy) > 0:
-		return lookupHangAdvice(own) + "These goroutines keep running, or are in a system call, and the run makes no progress:\n\n" + strings.Join(busy, "\n\n") + "\n"
+		return lookupHangAdvice(busy, own) + "These goroutines keep running, or are in a system call, and the run makes no progress:\n\n" + strings.Join(busy, "\n\n") + "\n"
 	case len(stuck) > 0 && st.total >= 2*limit*endlessLimits: // a loop that spends nearly all of its time waiting
-		return lookupHangAdvice(own) + describeBlocked(stuck, own, all)
+		return lookupHangAdvice(stuck, own) + describeBlocked(stuck, own, all)
 	}
 	return ""
 }

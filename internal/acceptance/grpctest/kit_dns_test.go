@@ -77,7 +77,7 @@ func TestNewClientInASimulation(t *testing.T) {
 		advice       string // "" if the test passes
 	}{
 		{"silent", "n0:80", silent, "gRPC is asking a DNS server outside the simulation"},
-		{"failing", "n0:80", failing, "gRPC has not found its target in DNS"},
+		{"failing", "n0:80", failing, "gRPC has found no address for its target"},
 		{"passthrough", "passthrough:///n0:80", failing, ""},
 		{"HostResolver", "n0:80", simulated, ""},
 		{"localhost", "localhost:80", simulated, ""},
