@@ -176,3 +176,58 @@ func TestHostResolverKnowsLocalhost(t *testing.T) {
 		}
 	}
 }
+
+// TestLoopbackEndsWithItsRun crashes a host while it has an open connection and a datagram in flight on loopback.
+func TestLoopbackEndsWithItsRun(t *testing.T) {
+	own := &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 53}
+	RunSeeds(t, 4, func(s *Sim) {
+		c := NewCluster(s, 2, newIdle)
+		old := c.Host(0)
+		answerOn(s, old.ListenPort(80), "old")
+		conn, err := old.DialContext(s.Context(), "tcp", "localhost:80")
+		if err != nil {
+			s.Fatal(err)
+		}
+		defer conn.Close()
+		s.RunFor(time.Second)
+		packets := old.ListenPacket()
+		packets.WriteTo([]byte("before"), own)
+		io.WriteString(conn, "?")
+		c.Crash(0)
+		c.Start(0)
+		answerOn(s, c.Host(0).ListenPort(80), "new")
+		packets.WriteTo([]byte("after"), own)
+
+		if got, _ := io.ReadAll(conn); len(got) > 0 {
+			s.Errorf("a connection of the crashed run reads %q", got)
+		}
+		if got, err := askAt(old, "localhost:80"); err == nil {
+			s.Errorf("the crashed run dials localhost, and gets %q", got)
+		}
+		if got, err := askAt(c.Host(0), "localhost:80"); got != "new?" {
+			s.Errorf("the new run dials localhost, and gets %q, %v", got, err)
+		}
+		for i := range 2 {
+			packets, b := c.Host(i).ListenPacket(), make([]byte, 10)
+			packets.SetReadDeadline(time.Now().Add(time.Second))
+			if n, _, err := packets.ReadFrom(b); err == nil {
+				s.Errorf("n%d receives the datagram %q of the crashed run", i, b[:n])
+			}
+		}
+	})
+}
+
+// Network faults cannot reach hosts that use only loopback, so a test that relies on them has tested nothing.
+func TestLoopbackIsNoUseOfTheNetwork(t *testing.T) {
+	warnings, _ := warningsOf(t, func(s *Sim, h *Host, _ func(int)) {
+		answerOn(s, h.ListenPort(80), "n0")
+		s.Faults(fault.Fault{Kind: fault.Partition, Nodes: []int{0}, For: 2 * time.Second})
+		s.RunFor(time.Second)
+		if _, err := askAt(h, "localhost:80"); err != nil {
+			s.Error(err)
+		}
+	})
+	if warnings != 1 {
+		t.Errorf("%d warnings, want one that the partition has missed the code under test", warnings)
+	}
+}

@@ -98,10 +98,10 @@ func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) 
 		k.end, k.target = &end, target
 		r.endpoint.dialsMade++
 		r.endpoint.dials[r.endpoint.dialsMade] = k
-		r.host.used.Network = true
 		if target != nil && target.Loopback.IsValid() {
 			w.net.DialLoopback(r.host.id, r.endpoint.dialsMade)
 		} else {
+			r.host.used.Network = true
 			w.net.Dial(r.host.id, r.endpoint.dialsMade, host)
 		}
 		return false
