@@ -97,6 +97,7 @@ func logsByTest(out string) map[string]string {
 			name = fields[len(fields)-1]
 		case strings.HasPrefix(line, "--- "):
 			name = ""
+		case strings.HasPrefix(line, "gossiptest: "+name+" runs with "): // every simulated test prints this line
 		default:
 			logs[name] += line
 		}
