@@ -80,16 +80,18 @@ func (r *runner) shrink(a attempt, failedRun outcome, triedIDs []uint64) shrinkR
 func (d *shrinker) originalText(noun string) string {
 	original, left := d.first.failures[0].text, d.bestOutcome.failures
 	if slices.ContainsFunc(left[:min(len(left), shownFailures)], func(f failure) bool {
-		// The lines after the first may have times and stacks, whose numbers differ in every run.
-		return firstLine(f.text) == firstLine(original) && anyNumber.ReplaceAllString(f.text, "") == anyNumber.ReplaceAllString(original, "")
+		return firstLine(f.text) == firstLine(original) && incidental.ReplaceAllString(f.text, "") == incidental.ReplaceAllString(original, "")
 	}) {
 		return ""
 	}
-	return "  with all " + noun + ", the failure was different (GOSSIPTEST_SHRINK=0 shows that run):\n" + d.first.briefFailure()
+	// Without the seed, the test would replay the saved failure, which has been shrunk, and stop there.
+	return fmt.Sprintf("  with all %s, the failure was different (GOSSIPTEST_SEED=%d GOSSIPTEST_SHRINK=0 shows that run):\n%s",
+		noun, d.attempt.seed, d.first.briefFailure())
 }
 
-// anyNumber matches an address, a number or a duration.
-var anyNumber = regexp.MustCompile(`0x[0-9a-f]+\??|` + numbersAndTimes.String())
+// incidental matches what differs between two reports of one failure: times, and the addresses and IDs in stacks. Other numbers
+// may be all that distinguishes two failures, as in the "actual: 0" of an assertion library.
+var incidental = regexp.MustCompile(`0x[0-9a-f]+\??|(goroutine|bubble) [0-9]+|` + durationPattern)
 
 // shrinkDeadline returns the time at which a search that begins at startTime must stop. The search may last no longer
 // than the given limit, and may use no more than 90% of the time until the test's deadline, so that the failure is

@@ -89,9 +89,10 @@ func TestReportKeepsFirstFailure(t *testing.T) {
 		fail           func(s *Sim, problem string)
 		first, smaller string
 	}{
-		"format":      {func(s *Sim, problem string) { s.Fatalf("audit: %v", problem) }, "data is lost", "replica is stale"},
-		"second line": {func(s *Sim, problem string) { s.Error("audit:\n" + problem) }, "data is lost", "replica is stale"},
-		"number":      {func(s *Sim, problem string) { s.Error(problem) }, "status 500", "status 404"},
+		"format":                    {func(s *Sim, problem string) { s.Fatalf("audit: %v", problem) }, "data is lost", "replica is stale"},
+		"second line":               {func(s *Sim, problem string) { s.Error("audit:\n" + problem) }, "data is lost", "replica is stale"},
+		"number":                    {func(s *Sim, problem string) { s.Error(problem) }, "status 500", "status 404"},
+		"number in the second line": {func(s *Sim, problem string) { s.Error("not equal:\n" + problem) }, "actual: 0", "actual: 4"},
 		"invariant": {func(s *Sim, problem string) {
 			s.Eventually(time.Second, "audit", func() error { return errors.New(problem) })
 		}, "data is lost", "replica is stale"},
@@ -112,6 +113,10 @@ func TestReportKeepsFirstFailure(t *testing.T) {
 			}
 			if hasBoth != (tt.first != tt.smaller) || hasBoth && !strings.Contains(original, tt.first) {
 				t.Errorf("want %q exactly once:\n%s", tt.first, text)
+			}
+			// Without the seed, the saved failure would be replayed instead.
+			if want := fmt.Sprintf("GOSSIPTEST_SEED=%d GOSSIPTEST_SHRINK=0", seedOf("TestOfUser", 0)); hasBoth && !strings.Contains(original, want) {
+				t.Errorf("want %q, which shows the original run:\n%s", want, text)
 			}
 		})
 	}

@@ -30,7 +30,7 @@ func (s *Sim) Name() string { return s.name }
 // Cleanup registers a function to be called at the end of the run, before the hosts are stopped. Functions are
 // called in last added, first called order. They are called even if the test function or another cleanup stays blocked.
 // In that case, and if Fatal, Fatalf or FailNow was called from a goroutine other than the test function's, the hosts are
-// already down by then. Only a hang that ends the process, such as one on a mutex, prevents the calls.
+// already down by then. Only the end of the process, as after a hang on a mutex, prevents the calls.
 func (s *Sim) Cleanup(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,8 +133,11 @@ func (s *Sim) recordFailureAt(place, what, text string) {
 	s.failures = append(s.failures, failure{line, what, place})
 }
 
-// numbersAndTimes matches numbers and durations such as 1m30s.
-var numbersAndTimes = regexp.MustCompile(`([0-9]+(\.[0-9]+)?(h|m|s|ms|µs|ns))+\b|[0-9]+(\.[0-9]+)?`)
+// durationPattern is a regular expression for a duration such as 1m30s.
+const durationPattern = `([0-9]+(\.[0-9]+)?(h|m|s|ms|µs|ns))+\b`
+
+// numbersAndTimes matches numbers and durations.
+var numbersAndTimes = regexp.MustCompile(durationPattern + `|[0-9]+(\.[0-9]+)?`)
 
 // withoutNumbers returns the first line of text with numbers and durations removed, because they vary from run to
 // run.
