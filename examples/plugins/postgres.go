@@ -62,28 +62,50 @@ func Postgres(config *pgx.ConnConfig, cluster string) msgtransport.Broker {
 // limitPostgresHosts keeps a host that does not respond from using up the 30 seconds of a call of Connect. Each IP address gets
 // connect_timeout, or five seconds by default, but no more than leaves time for the last host.
 func limitPostgresHosts(config *pgconn.Config) {
+	names := map[string]bool{config.Host: true}
 	spares := make(map[string]bool) // the client may list a host with and without TLS
 	for _, host := range config.Fallbacks {
 		if host.Host != config.Host || host.Port != config.Port {
-			spares[fmt.Sprint(host.Host, ":", host.Port)] = true
+			names[host.Host], spares[fmt.Sprint(host.Host, ":", host.Port)] = true, true
 		}
 	}
 	limit := max(10*time.Second, 25*time.Second/time.Duration(max(1, len(spares))))
 	config.ConnectTimeout = min(cmp.Or(config.ConnectTimeout, 5*time.Second), limit)
-	if len(spares) == 0 {
-		return
-	}
-	// The client looks up all names before it tries the first host, and ConnectTimeout does not apply to the lookups.
+
+	// The client looks up all names before it tries the first host, and ConnectTimeout does not apply to the lookups. A lookup
+	// therefore ends after a second, but only if another host has an address, because all lookups may be slow.
 	lookup := config.LookupFunc
 	config.LookupFunc = func(ctx context.Context, host string) ([]string, error) {
-		start := time.Now()
-		ctx, cancel := context.WithTimeout(ctx, time.Second)
+		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		ips, err := lookup(ctx, host)
-		if err != nil && time.Since(start) >= time.Second {
-			return []string{host}, nil // the dial looks it up again, within the time for that host
+		for other := range names {
+			if other == host {
+				continue
+			}
+			timer := time.AfterFunc(time.Second, func() {
+				if strings.HasPrefix(other, "/") { // a Unix socket
+					cancel()
+				} else if _, err := lookup(ctx, other); err == nil {
+					cancel()
+				}
+			})
+			defer timer.Stop()
 		}
-		return ips, err
+		var ips []string
+		done := make(chan error, 1)
+		go func() { // Go's resolver waits for the name server even after ctx is canceled
+			var err error
+			ips, err = lookup(ctx, host)
+			done <- err
+		}()
+		select {
+		case err := <-done:
+			if ctx.Err() == nil {
+				return ips, err
+			}
+		case <-ctx.Done():
+		}
+		return []string{host}, nil // the dial looks it up again, within the time for that host
 	}
 }
 

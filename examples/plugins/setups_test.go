@@ -131,6 +131,70 @@ func TestPostgresWithSlowLookup(t *testing.T) {
 	check(t, tryListen(t, "a", Postgres(config, cluster)))
 }
 
+// Every lookup is slow while the first name server of a machine is down. A slow lookup then hides no host, so it may take its time.
+func TestPostgresWithSlowLookupsForAllHosts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for lookups")
+	}
+	t.Parallel()
+	s := startServer(t, kindPostgres)
+	config, err := pgxpool.ParseConfig(kindPostgres.url("one.test,two.test"))
+	check(t, err)
+	config.ConnConfig.LookupFunc = func(ctx context.Context, _ string) ([]string, error) {
+		time.Sleep(1200 * time.Millisecond)
+		return []string{s.addr}, ctx.Err()
+	}
+	t.Run("broker", func(t *testing.T) { check(t, tryListen(t, "a", Postgres(config.ConnConfig, cluster))) })
+	t.Run("store", func(t *testing.T) {
+		pool, err := pgxpool.NewWithConfig(t.Context(), config)
+		check(t, err)
+		defer pool.Close()
+		store := &PostgresStore{pool: pool}
+		check(t, store.startDetour().Ping(patient(t)))
+	})
+}
+
+// TestStoreChangesOnlyItsOwnKeepalive checks the settings that a write leaves in a session of the pool, and in one of a detour.
+func TestStoreChangesOnlyItsOwnKeepalive(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, kindPostgres)
+	s.set(t, "tcp_keepalives_idle", "300")
+	// Like a pooler, this proxy gives its client a process ID that is not the server's. A pooler shares its sessions with other clients.
+	pooler := startProxy(t, s, func() tap {
+		return func(data []byte, _ bool) []byte {
+			if i := bytes.Index(data, []byte("K\x00\x00\x00\x0c")); i >= 0 { // the message BackendKeyData
+				data[i+5] = 0xff
+			}
+			return data
+		}
+	})
+	_, port, _ := net.SplitHostPort(s.addr)
+	for _, c := range []struct{ name, url, inPool, onDetour string }{
+		{"direct", s.url(), "10 0", "10 25000"},
+		{"chosen", s.url() + "&tcp_keepalives_idle=60&tcp_user_timeout=90000", "60 90000", "60 90000"},
+		{"pooler", kindPostgres.url(pooler.addr), "300 0", "300 0"},
+		{"socket", kindPostgres.url("") + "&host=" + s.dir + "&port=" + port, "0 0", "0 0"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			pool, err := pgxpool.New(t.Context(), c.url+"&pool_max_conns=1")
+			check(t, err)
+			defer pool.Close()
+			store, err := OpenPostgresStore(patient(t), pool, c.name)
+			check(t, err)
+			detour := store.startDetour()
+			check(t, set(patient(t), store, "on a detour"))
+			for pool, want := range map[*pgxpool.Pool]string{pool: c.inPool, detour: c.onDetour} {
+				const query = `SELECT current_setting('tcp_keepalives_idle') || ' ' || current_setting('tcp_user_timeout')`
+				var got string
+				check(t, pool.QueryRow(patient(t), query).Scan(&got))
+				if got != want {
+					t.Errorf("tcp_keepalives_idle and tcp_user_timeout are %q, want %q", got, want)
+				}
+			}
+		})
+	}
+}
+
 // TestDistantServers uses the longest distance of docs/reference/brokers.md, alone and beside a spare host that is as distant or
 // down. A front does not delay the handshake of TCP. The cases only wait, so they run concurrently.
 func TestDistantServers(t *testing.T) {
