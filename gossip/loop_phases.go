@@ -87,6 +87,9 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 	l.core.Core = core.New(cfg)
 	g.startedAt.CompareAndSwap(0, g.now().Mono)
 	l.state.running = true
+	if g.machine != nil {
+		g.machine.NoteStart()
+	}
 	l.state.started = g.cfg.Clock.Now()
 	l.publishStatus()
 
@@ -317,8 +320,8 @@ func (l *loop) stop(left []message) error {
 		g.isUnconfirmed.Store(true)
 		l.shutdownLog.unconfirmed()
 	}
-	if l.state.running && g.machine != nil && l.core.MayLoseWrites(func(string) bool { return false }) {
-		g.machine.NoteLastCopies()
+	if l.state.running && g.machine != nil {
+		g.machine.NoteStop(l.core.HasLastCopies)
 	}
 
 	l.links.closeAll()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -61,7 +62,7 @@ func rollOut(s *gossiptest.Sim, c *gossiptest.Cluster[Gateway], remove func(pod 
 	}
 	s.Sometimes("all writes are confirmed", len(confirmed) == 50)
 	s.Quiet()
-	s.RunFor(time.Minute)
+	s.Eventually(5*time.Minute, "the last pod is ready", func() error { return c.App(5).CheckReady() })
 	for _, key := range confirmed {
 		if _, err := c.App(5).GetInfo(key); err != nil {
 			lost = append(lost, key)
@@ -127,4 +128,57 @@ func TestRemoveReportsStoredWrites(t *testing.T) {
 			s.Errorf("removing the pods that have lost nothing: %v", err)
 		}
 	})
+}
+
+// A hastyGateway returns from Run as soon as its function stop does.
+type hastyGateway struct {
+	Gateway
+	stop func(context.Context, Gateway)
+}
+
+func (g hastyGateway) Run(ctx context.Context) error {
+	<-ctx.Done()
+	g.stop(ctx, g.Gateway)
+	return nil
+}
+
+func TestRemoveReportsNodeThatStillRuns(t *testing.T) {
+	for name, stop := range map[string]func(context.Context, Gateway){
+		"no Shutdown":      func(context.Context, Gateway) {},
+		"no wait":          func(_ context.Context, g Gateway) { go g.Close() },
+		"canceled context": func(ctx context.Context, g Gateway) { _ = g.Shutdown(ctx) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+				c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) hastyGateway { return hastyGateway{newGateway(h), stop} })
+				if err := c.App(0).Issue(s.Context(), "key:1"); err != nil {
+					s.Fatal(err)
+				}
+				if err := c.Remove(0); !strings.Contains(fmt.Sprint(err), "Run returned before its node had stopped") {
+					s.Errorf("Remove(0) = %v, want an error about the running node", err)
+				}
+			})
+		})
+	}
+}
+
+// TestRemoveReportsWritesOfLastNode removes the only pod that runs. Its shutdown succeeds, because it knows that no successor exists.
+func TestRemoveReportsWritesOfLastNode(t *testing.T) {
+	for pods := 1; pods <= 2; pods++ {
+		gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+			c := gossiptest.NewCluster(s, pods, newGateway)
+			for i := 1; i < pods; i++ {
+				if err := c.Stop(i); err != nil {
+					s.Fatal(err)
+				}
+			}
+			s.RunFor(5 * time.Second)
+			if err := c.App(0).Issue(s.Context(), "key:1"); err != nil {
+				s.Fatal(err)
+			}
+			if err := c.Remove(0); !errors.Is(err, gossip.ErrTooFewPeers) {
+				s.Errorf("with %d pods, Remove(0) = %v, want ErrTooFewPeers", pods, err)
+			}
+		})
+	}
 }

@@ -59,8 +59,9 @@ func (c *Cluster[A]) willStart(i int) bool {
 //   - it was still starting, in which case Remove kills it;
 //   - it crashed while it was stopping;
 //   - the application's Run method returned an error, which is wrapped;
-//   - its node stopped with writes that no other node has confirmed. The error then wraps [gossip.ErrTooFewPeers]. Unlike
-//     Shutdown, Remove reports even writes that the node has persisted, because the host does not return.
+//   - Run returned before the host's node had stopped, so that the end of the process killed the node;
+//   - its node stopped with writes that no other node has confirmed. The error then wraps [gossip.ErrTooFewPeers]. Unlike Shutdown,
+//     Remove reports even writes that the node has persisted, and those of the last running node, because the host does not return.
 func (c *Cluster[A]) Remove(i int) error {
 	s, sl := c.sim, c.slot(i)
 	name := simhost.Name(sl.index)
@@ -84,6 +85,8 @@ func (c *Cluster[A]) Remove(i int) error {
 		return fmt.Errorf("remove %s: it crashed while it was stopping", name)
 	case err != nil:
 		return fmt.Errorf("remove %s: %w", name, err)
+	case r.KilledNode():
+		return fmt.Errorf("remove %s: Run returned before its node had stopped; wait for Shutdown, with a context that is not yet canceled", name)
 	case r.HasLastCopies():
 		return fmt.Errorf("remove %s: %w: no member that stays has confirmed the last writes of its node", name, gossip.ErrTooFewPeers)
 	}

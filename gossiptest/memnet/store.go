@@ -17,8 +17,11 @@ var errCrashed = errors.New("memnet: the process has crashed")
 // AttachStore implements simhook.Machine.
 func (ep *endpoint) AttachStore(s simhook.Store) storage.Store { return attachedStore{s, ep} }
 
-// NoteLastCopies implements simhook.Machine. It does nothing, because a Network cannot tell whether a node will return.
-func (ep *endpoint) NoteLastCopies() {}
+// NoteStart implements simhook.Machine. It does nothing.
+func (ep *endpoint) NoteStart() {}
+
+// NoteStop implements simhook.Machine. It does nothing, because a Network cannot tell whether a node will return.
+func (ep *endpoint) NoteStop(func() bool) {}
 
 // An attachedStore refuses writes once its endpoint has crashed. Reads have no effect that outlasts the node.
 type attachedStore struct {

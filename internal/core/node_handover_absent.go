@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -226,6 +227,19 @@ func (c *Core) MayLoseWrites(isStored func(key string) bool) bool {
 	default:
 		return false
 	}
+	return d.answersForAny(h, isStored)
+}
+
+// HasLastCopies reports whether the node answers for a write that no successor has confirmed. Unlike [Core.MayLoseWrites], it also counts
+// the writes that are stored, and those of the last node that runs.
+func (c *Core) HasLastCopies() bool {
+	d := &c.departure
+	h := cmp.Or(d.leaving, d.ended, new(handover))
+	return !h.isSafe && d.answersForAny(h, func(string) bool { return false })
+}
+
+// answersForAny reports whether the node answers for a write whose key does not satisfy isStored.
+func (d *departure) answersForAny(h *handover, isStored func(key string) bool) bool {
 	return d.holdsAny(func(rec *Record) bool {
 		isShared := h.sharedAt != 0 && rec.Taken < h.sharedAt
 		return !isStored(rec.Key()) && !isShared && !d.isHeldByWriter(h, rec)

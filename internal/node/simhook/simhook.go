@@ -79,9 +79,12 @@ type Machine interface {
 	// AttachStore returns the store that a node of the process uses in place of s, which is not nil. It does not call s.
 	AttachStore(s Store) storage.Store
 
-	// NoteLastCopies is called when a node stops with writes that no other node has confirmed. The node reports no error for
-	// those that it has persisted, but they are lost if the machine never returns. NoteLastCopies takes no lock.
-	NoteLastCopies()
+	// NoteStart is called when a node of the process begins to run. It takes no lock.
+	NoteStart()
+
+	// NoteStop is called when that node has ended its handover. It takes no lock. Before it returns, it may call hasLastCopies, which reports
+	// whether the node has writes that no other node has confirmed. Even if they are persisted, they are lost unless the machine returns.
+	NoteStop(hasLastCopies func() bool)
 }
 
 // Store is a storage.Store. It has its own type so that only this module can implement [Machine].

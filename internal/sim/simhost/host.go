@@ -52,6 +52,7 @@ type Run struct {
 	httpTransport    atomic.Value                       // see NetTransport
 	hasLentTransport atomic.Bool                        // see LendTransport
 	hasLastCopies    atomic.Bool                        // see HasLastCopies
+	runningNodes     atomic.Int32                       // the calls of NoteStart, less those of NoteStop
 	startCheck       atomic.Pointer[simhook.StartCheck] // see Clock.AddNode; may be nil
 
 	process *seeded.Process // nil without World.SetMachines
@@ -63,6 +64,7 @@ type Run struct {
 	ended      bool // the function passed to Host.Start has returned, or will never be called
 	crashed    bool // Crash has interrupted that function
 	killed     bool // KillProcess has ended the goroutines
+	killedNode bool // see KilledNode
 	reaped     bool // gone is closed
 	err        error
 	endedAt    time.Duration
@@ -285,6 +287,7 @@ func (r *Run) disconnect() {
 // kill marks the run as dead, fails its blocked calls and cancels its context. The caller must hold World.mu.
 func (r *Run) kill() {
 	r.dead = true
+	r.killedNode = r.runningNodes.Load() > 0
 	r.startCheck.Store(nil) // lets the node be garbage-collected
 	r.signalStart()
 	r.Clock().Record(&simhook.Record{Kind: simhook.ProcessExited})

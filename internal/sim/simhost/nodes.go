@@ -46,11 +46,29 @@ func (c Clock) AddNode(check simhook.StartCheck, traits simhook.NodeTraits) {
 	c.r.startCheck.Store(&check)
 }
 
-// NoteLastCopies implements simhook.Machine.
-func (c Clock) NoteLastCopies() { c.r.hasLastCopies.Store(true) }
+// NoteStart implements simhook.Machine.
+func (c Clock) NoteStart() { c.r.runningNodes.Add(1) }
 
-// NoteLastCopies implements simhook.Machine.
-func (t Transport) NoteLastCopies() { t.r.hasLastCopies.Store(true) }
+// NoteStop implements simhook.Machine.
+func (c Clock) NoteStop(hasLastCopies func() bool) {
+	if hasLastCopies() {
+		c.r.hasLastCopies.Store(true)
+	}
+	c.r.runningNodes.Add(-1)
+}
+
+// NoteStart implements simhook.Machine.
+func (t Transport) NoteStart() { t.r.Clock().NoteStart() }
+
+// NoteStop implements simhook.Machine.
+func (t Transport) NoteStop(hasLastCopies func() bool) { t.r.Clock().NoteStop(hasLastCopies) }
+
+// KilledNode reports whether the process has exited or crashed while one of its nodes was running.
+func (r *Run) KilledNode() bool {
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	return r.killedNode
+}
 
 // HasLastCopies reports whether a node of the run has stopped with writes that no other node has confirmed.
 func (r *Run) HasLastCopies() bool { return r.hasLastCopies.Load() }
