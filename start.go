@@ -123,6 +123,10 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	var g *gossip.Gossip
 	var isManual bool
 	if err := n.acquire(ctx, "Transport.Addr, Transport.Unwrap, MaxFrame, AllowsPlaintext or a method of Config.Clock", func() (err error) {
+		// A crash of the host must reach the node even if the application has replaced or hidden the host's plugins.
+		if n.machine != nil && cfg.Transport != nil && simhook.MachineOf(cfg.Clock, cfg.Transport) == nil {
+			cfg.Transport = simhook.WithMachine(cfg.Transport, n.machine)
+		}
 		if g, err = gossip.New(cfg); err == nil {
 			_, isManual = plugin.As[clock.Manual](g.Clock())
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -42,6 +43,7 @@ func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err erro
 	if c.Host != nil {
 		cfg = c.Host.Config()
 		n.isFirst = isFirstHost(c.Host, cfg.Clock)
+		n.machine = simhook.MachineOf(cfg.Clock, cfg.Transport)
 		if c.Dir == "" && len(c.Persist) == 0 {
 			cfg.Store = nil
 		}

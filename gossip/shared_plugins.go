@@ -33,10 +33,7 @@ func traitsOf(c *Config) (t pluginTraits, err error) {
 			err = callout.Call(method, func() error { f(); return nil })
 		}
 	}
-	ask("Clock.Unwrap", func() {
-		_, t.isClockManual = plugin.As[clock.Manual](c.Clock)
-		t.machine, _ = plugin.As[simhook.Machine](c.Clock)
-	})
+	ask("Clock.Unwrap", func() { _, t.isClockManual = plugin.As[clock.Manual](c.Clock) })
 	if c.Transport == nil {
 		return t, err
 	}
@@ -46,9 +43,7 @@ func traitsOf(c *Config) (t pluginTraits, err error) {
 	ask("Transport.Unwrap", func() {
 		limiter, _ = plugin.As[transport.FrameLimiter](c.Transport)
 		allower, _ = plugin.As[transport.PlaintextAllower](c.Transport)
-		if t.machine == nil {
-			t.machine, _ = plugin.As[simhook.Machine](c.Transport)
-		}
+		t.machine = simhook.MachineOf(c.Clock, c.Transport)
 		for layer := range plugin.Layers(c.Transport) {
 			if r, ok := layer.(simhook.NameRecorder); ok {
 				t.nameRecorders = append(t.nameRecorders, r)

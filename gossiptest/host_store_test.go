@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A remoteStore stands for a database server, which each call takes some time to reach.
@@ -112,6 +113,11 @@ func TestCrashCutsOffOwnStore(t *testing.T) {
 		},
 		"Configure": func(h *Host, store storage.Store) (storingNode, error) {
 			return start(h, grapevine.Config{Configure: func(c *gossip.Config) { c.Store = store }})
+		},
+		"own clock and transport": func(h *Host, store storage.Store) (storingNode, error) {
+			return start(h, grapevine.Config{Store: store, Configure: func(c *gossip.Config) {
+				c.Clock, c.Transport = struct{ clock.Clock }{c.Clock}, struct{ transport.Transport }{c.Transport}
+			}})
 		},
 		"New": func(h *Host, store storage.Store) (storingNode, error) { return create(h, store, h.Clock()) },
 		"own clock": func(h *Host, store storage.Store) (storingNode, error) {

@@ -7,8 +7,11 @@ package simhook
 import (
 	"context"
 
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // Scheduler is an optional interface of a clock.Clock. A node with such a clock starts all its goroutines with the
@@ -86,6 +89,25 @@ type Machine interface {
 	// whether the node has writes that no other node has confirmed. Even if they are persisted, they are lost unless the machine returns.
 	NoteStop(hasLastCopies func() bool)
 }
+
+// MachineOf returns the Machine that c or else t belongs to, or nil. Either may be nil. It calls their Unwrap methods.
+func MachineOf(c clock.Clock, t transport.Transport) Machine {
+	m, ok := plugin.As[Machine](c)
+	if !ok {
+		m, _ = plugin.As[Machine](t)
+	}
+	return m
+}
+
+// WithMachine returns a wrapper of t that belongs to m.
+func WithMachine(t transport.Transport, m Machine) transport.Transport { return machineTransport{t, m} }
+
+type machineTransport struct {
+	transport.Transport
+	Machine
+}
+
+func (t machineTransport) Unwrap() transport.Transport { return t.Transport }
 
 // Store is a storage.Store. It has its own type so that only this module can implement [Machine].
 type Store interface{ storage.Store }
