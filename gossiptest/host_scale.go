@@ -53,7 +53,8 @@ func (c *Cluster[A]) willStart(i int) bool {
 // Remove takes the i'th host out of [Host.Resolver], and stops it for good, as [Cluster.Stop] does. No fault restarts the host,
 // [Cluster.Start] does nothing for it, and [Cluster.Converged] ignores it. The other hosts keep their indexes.
 //
-// The host is removed in any case, and a nil error means that it has stopped cleanly. Remove returns an error if:
+// The host is removed in any case, and a nil error means that it has stopped cleanly. Another node has then received the writes of
+// its node, but may not have stored them yet. Remove returns an error if:
 //
 //   - the host was down, or had already been removed;
 //   - it was still starting, in which case Remove kills it;
