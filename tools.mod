@@ -1,6 +1,6 @@
 module github.com/grapevine-go/grapevine
 
-go 1.26.0
+go 1.27.0
 
 // Required by .ci/protogen. go mod tidy would remove it, because it skips directories that begin with a dot.
 require github.com/bufbuild/protocompile v0.14.1

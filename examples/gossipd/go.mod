@@ -1,6 +1,6 @@
 module github.com/grapevine-go/grapevine/examples/gossipd
 
-go 1.26.0
+go 1.27.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (

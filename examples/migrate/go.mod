@@ -1,6 +1,6 @@
 module example.com/migrate
 
-go 1.25.0
+go 1.27.0
 
 replace (
 	github.com/grapevine-go/grapevine => ../..

@@ -1,6 +1,6 @@
 module github.com/grapevine-go/grapevine/examples/plugins
 
-go 1.26.0
+go 1.27.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
