@@ -7,14 +7,14 @@ require (
 	github.com/KimMachineGun/automemlimit v1.0.2
 	github.com/grapevine-go/grapevine v0.0.0-20270105221153-5db0347b402b
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270105221157-2f4f91f690fd
-	github.com/miekg/dns v1.1.73
+	github.com/miekg/dns v1.1.76
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
-	github.com/spf13/pflag v1.0.9
+	github.com/spf13/pflag v1.1.0
 	go.yaml.in/yaml/v4 v4.0.0
-	golang.org/x/sync v0.23.0
-	golang.org/x/sys v0.48.0
-	golang.org/x/text v0.42.0
+	golang.org/x/sync v0.25.0
+	golang.org/x/sys v0.51.0
+	golang.org/x/text v0.45.0
 )
 
 require (
@@ -29,6 +29,6 @@ require (
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.72.0 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
-	golang.org/x/net v0.60.0 // indirect
+	golang.org/x/net v0.65.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )
