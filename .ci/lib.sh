@@ -7,9 +7,6 @@ export CI=true
 unset GOWORK # the published nested modules need their go.work files to build against this clone
 . .ci/programs.sh
 
-# These are the two releases that the Go project supports.
-previous_go=go1.26.8 newest_go=go1.27.3
-
 . .ci/released/commits.sh
 
 # seed is the first random seed of every search. It is fixed by default, so that a result does not depend on luck.

@@ -77,8 +77,11 @@ get_postgres() {
 # get_browser installs what .ci/tools/page needs: Chromium, and npm, with which it fetches the accessibility checker.
 get_browser() {
 	has chromium || debian chromium chromium-sandbox fonts-dejavu-core
-	has npm || debian npm
+	get_node
 }
+
+# get_node provides Node.js 26 or later, and npm.
+get_node() { { has node npm && node -e 'process.exit(parseInt(process.versions.node) < 26 ? 1 : 0)'; } || conda nodejs=26; }
 
 # get_clients installs what the sample clients of gossipd need.
 get_clients() { has python3 curl jq || debian python3 curl jq; }

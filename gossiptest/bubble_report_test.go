@@ -78,7 +78,7 @@ func TestBubbleReportsLeaks(t *testing.T) {
 	for name, text := range map[string]string{"Bubble": failingBubble(t, body), "Run": failing(t, body)} {
 		for _, part := range []string{
 			`goroutines leaked by the run: 6\n`,
-			`\n +6 of them:\n +goroutine \d+ \[chan receive \(durable\)[^\n]*` + inTrace(`"?node"?: "?n[01]\.1`),
+			`\n +6 of them:\n +goroutine \d+ \[chan receive \(durable\)[^\n]*node: "?n[01]\.1`,
 			`gossiptest\.leaking\(`,
 		} {
 			if !regexp.MustCompile(part).MatchString(text) {

@@ -13,6 +13,3 @@ func RunWithShortHangTimeout(t *testing.T, body func(*Sim)) {
 
 // Again reruns the current test in a child process with the given environment variables, and returns its output.
 var Again = again
-
-// TracesNameHosts reports whether stack traces show the host label.
-var TracesNameHosts = tracesNameHosts

@@ -110,11 +110,6 @@ func TestGlobalRandomness(t *testing.T) {
 	attempts(t, 1, func(*Sim) { drawn = append(drawn, fmt.Sprint(rand.Int63(), " ", crypto.Text())) })
 	t.Setenv("GODEBUG", "http2client=0")
 	attempts(t, 2, func(*Sim) { drawn = append(drawn, fmt.Sprint(rand.Int63(), " ", crypto.Text())) })
-	for i := range drawn {
-		if !tracesNameHosts { // Go 1.25 cannot seed crypto/rand, either
-			drawn[i], _, _ = strings.Cut(drawn[i], " ")
-		}
-	}
 	if drawn[0] != drawn[1] || drawn[1] == drawn[2] {
 		t.Errorf("seeds 0, 0 and 1 give %q", drawn)
 	}
@@ -285,7 +280,7 @@ func TestHungRunShowsItsStack(t *testing.T) {
 		NewCluster(s, 2, func(h *Host) reader { return reader{h} })
 		s.RunFor(5 * time.Second)
 	})
-	if !strings.Contains(text, "did not return within") || tracesNameHosts && !strings.Contains(text, "reader.Run") {
+	if !strings.Contains(text, "did not return within") || !strings.Contains(text, "reader.Run") {
 		t.Errorf("the failure does not show where the host waits:\n%s", text)
 	}
 }

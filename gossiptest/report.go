@@ -349,11 +349,10 @@ func (r *runner) writeDiagram(o outcome) string {
 // artifactDir returns the directory for the test's output files, or "" if go test was run without -artifacts.
 func (r *runner) artifactDir() string {
 	asked := flag.Lookup("test.artifacts")
-	t, ok := any(r.t).(interface{ ArtifactDir() string }) // added in Go 1.26
-	if !ok || asked == nil || asked.Value.String() != "true" {
+	if asked == nil || asked.Value.String() != "true" {
 		return ""
 	}
-	return t.ArtifactDir()
+	return r.t.ArtifactDir()
 }
 
 // recorded returns o in the form that package report describes.

@@ -61,11 +61,9 @@ func TestLongReportsAreAbridged(t *testing.T) {
 			crowd(mu.Lock)
 			s.RunFor(1)
 		}, []string{"hangs with seed", "Do not hold a mutex", "and 9 like it"}},
-	}
-	if gossiptest.TracesNameHosts {
-		tests["shutdown"] = test{func(s *gossiptest.Sim) {
+		"shutdown": {func(s *gossiptest.Sim) {
 			gossiptest.NewCluster(s, 3, func(*gossiptest.Host) staller { return staller{} })
-		}, []string{"Run did not return", "staller.Run report_abridge_test.go:", "and 9 like it"}}
+		}, []string{"Run did not return", "staller.Run report_abridge_test.go:", "and 9 like it"}},
 	}
 	if name := os.Getenv(child); name != "" {
 		gossiptest.RunWithShortHangTimeout(t, tests[name].body)

@@ -3,25 +3,12 @@ package gossiptest
 import (
 	"os"
 	"os/exec"
-	"runtime"
-	"strings"
 	"testing"
 )
 
 // childTimeout is the timeout flag for tests in a child process. On an idle machine, each passes in less than a
 // second.
 const childTimeout = "-test.timeout=1m"
-
-// tracesNameHosts reports whether stack traces show the host and seed labels, as they do from Go 1.26 on.
-var tracesNameHosts = !strings.HasPrefix(runtime.Version(), "go1.25")
-
-// inTrace returns label if stack traces show labels, and otherwise "", which matches any trace.
-func inTrace(label string) string {
-	if !tracesNameHosts {
-		return ""
-	}
-	return label
-}
 
 // again reruns the current test in a child process with the given environment variables, and returns its output and
 // exit code. The child exits after childTimeout even if the parent is gone.

@@ -219,9 +219,6 @@ func TestConvergedNamesWaits(t *testing.T) {
 		c.Converged(time.Second, func(a *stuck) any { return a.h.Index() == 1 })
 	})
 	want := "  the goroutines of n1 are blocked in: gossiptest_test.(*stuck).await (2)\n"
-	if !gossiptest.TracesNameHosts {
-		want = "diff for n1 ("
-	}
 	if !strings.Contains(text, want) {
 		t.Errorf("no %q in\n%s", want, text)
 	}

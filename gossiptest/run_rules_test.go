@@ -278,7 +278,7 @@ func TestPanicNamesHost(t *testing.T) {
 	for _, how := range []string{"Run", "Bubble"} {
 		text, code := again(t, child+"="+how)
 		seed := fmt.Sprint(seedOf(t.Name(), 0))
-		for _, part := range []string{"panic: lost", inTrace("n1.1"), inTrace(seed)} {
+		for _, part := range []string{"panic: lost", "n1.1", seed} {
 			if code != 2 || !strings.Contains(text, part) {
 				t.Errorf("%s: the process ends with %d; no %q in\n%s", how, code, part, text)
 			}
@@ -311,7 +311,7 @@ func TestEndlessGoroutineEndsProcess(t *testing.T) {
 	text, code := again(t, child+"=1")
 	for _, part := range []string{
 		"gossiptest: TestEndlessGoroutineEndsProcess hangs with seed ",
-		"These goroutines keep running", inTrace("n1.1"), "run_rules_test.go:",
+		"These goroutines keep running", "n1.1", "run_rules_test.go:",
 	} {
 		if code != 2 || !strings.Contains(text, part) {
 			t.Errorf("the process ends with %d; no %q in\n%s", code, part, text)

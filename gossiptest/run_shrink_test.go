@@ -292,9 +292,6 @@ func TestMessagesOfOneInstantAreSorted(t *testing.T) {
 	}
 	last := "  log: 1s: n0 ends\n  log: 1s: n0 has ended\n"
 	parts := []string{failures.String(), logs.String() + last}
-	if !tracesNameHosts {
-		parts = append(slices.Collect(strings.Lines(logs.String())), last)
-	}
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
 			t.Errorf("no\n%sin\n%s", part, text)

@@ -231,19 +231,11 @@ func awaitsOwnLock(stack string) bool {
 	return false
 }
 
-// setDebug adds two settings to GODEBUG. One makes stack traces, including those of panics, show goroutine labels.
-// The other re-enables rand.Seed, which has been a no-op since Go 1.24. Every run calls setDebug, because a test
-// may have changed GODEBUG.
+// setDebug re-enables rand.Seed, which does nothing by default, unless GODEBUG has a setting for it. Every run calls setDebug,
+// because a test may have changed GODEBUG.
 func setDebug() {
-	old := os.Getenv("GODEBUG")
-	text := old
-	for _, setting := range []string{"tracebacklabels=1", "randseednop=0"} {
-		if name, _, _ := strings.Cut(setting, "="); !strings.Contains(text, name+"=") {
-			text += "," + setting
-		}
-	}
-	if text != old {
-		os.Setenv("GODEBUG", strings.TrimPrefix(text, ","))
+	if old := os.Getenv("GODEBUG"); !strings.Contains(old, "randseednop=") {
+		os.Setenv("GODEBUG", strings.TrimPrefix(old+",randseednop=0", ","))
 	}
 }
 
@@ -330,7 +322,7 @@ func waitsText(hosts []int) string {
 }
 
 // hostOf returns the host name from the labels in a goroutine's stack, or "" if it has no host label. It strips
-// the quotes that Go 1.26 prints around labels.
+// the quotes that Go prints around some labels.
 func hostOf(stack string) string {
 	head, _, _ := strings.Cut(stack, "\n")
 	_, host, _ := strings.Cut(strings.ReplaceAll(head, `"`, ""), "node: ")

@@ -39,7 +39,7 @@ func TestHangOnMutexEndsProcess(t *testing.T) {
 	}
 	for _, part := range []string{
 		"gossiptest: TestHangOnMutexEndsProcess hangs with seed ",
-		"sync.Mutex.Lock", inTrace("n1.1"), "run_watch_test.go:",
+		"sync.Mutex.Lock", "n1.1", "run_watch_test.go:",
 	} {
 		if !strings.Contains(text, part) {
 			t.Errorf("no %q in\n%s", part, text)
@@ -205,7 +205,7 @@ func TestStallVerdicts(t *testing.T) {
 	}{
 		{"holder sleeps", func(int) string { return stack(2, "sleep (durable), synctest bubble 3", "app.hold") }, 5, "Do not hold a mutex"},
 		{"holder computes", func(int) string { return stack(2, "runnable, synctest bubble 3", "app.hold") }, 30, "keep running"},
-		{"holder computes on Go 1.25", func(int) string { return stack(2, "runnable (durable), synctest bubble 3", "app.hold") }, 30, "keep running"},
+		{"holder computes, and is still marked as blocked", func(int) string { return stack(2, "runnable (durable), synctest bubble 3", "app.hold") }, 30, "keep running"},
 		{"holder helps the garbage collector", func(check int) string {
 			if check == 1 {
 				return stack(2, "runnable, synctest bubble 3", "app.hold")

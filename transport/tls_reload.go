@@ -208,7 +208,7 @@ func (l *tlsFiles) tlsConfig() *tls.Config {
 }
 
 // servesHTTP2 reports whether hello was received by an http.Server that has config as its TLSConfig and supports
-// HTTP/2. Since Go 1.27, the server lists its protocols only in a private clone of config. The result of
+// HTTP/2. The server lists its protocols only in a private clone of config. The result of
 // GetConfigForClient replaces that clone, so it must list them too, or every client would fall back to HTTP/1.1.
 func servesHTTP2(hello *tls.ClientHelloInfo, config *tls.Config) bool {
 	if hello == nil || hello.Context() == nil { // the application has called GetConfigForClient itself

@@ -41,25 +41,13 @@ repeat() {
 
 planted() { full_size '.*' ./internal/acceptance/plantedtest; }
 
-# with_overlay runs the function $1 with each Go release that the runtime overlay supports. The other arguments are flags
-# for gossiptest/locks. The go command refuses overlays for a toolchain in the module cache, so each one is copied.
+# with_overlay runs the function $1 with the runtime overlay. The other arguments are flags for gossiptest/locks.
 with_overlay() {
-	local release root overlay
+	local overlay
 	need_root
 	has ip || debian iproute2
-	for release in $previous_go $newest_go; do
-		echo "--- $release"
-		root=$(GOTOOLCHAIN=$release go env GOROOT)
-		if [ ! -d "$out/$release" ]; then
-			cp -RL "$root" "$out/$release"
-			chmod -R u+w "$out/$release"
-		fi
-		(
-			export GOROOT=$out/$release PATH=$out/$release/bin:$PATH GOTOOLCHAIN=local
-			overlay=$(go run ./gossiptest/locks -dir "$out/overlay-$release" "${@:2}")
-			GOFLAGS="$(go env GOFLAGS) -overlay=$overlay" "$1"
-		)
-	done
+	overlay=$(go run ./gossiptest/locks -dir "$out/overlay" "${@:2}")
+	(GOFLAGS="$(go env GOFLAGS) -overlay=$overlay" "$1")
 }
 
 # overlay tests the Go runtime overlay of gossiptest/locks. Virtual time must advance while goroutines are blocked on a mutex.
@@ -116,5 +104,5 @@ thousand() {
 
 # detection compares the time to detect a failure, and the false failures, with those of memberlist. It rewrites the chart
 # in docs/benchmarks.md.
-detection() { previous_go= with_overlay detection_test -seeded; }
+detection() { with_overlay detection_test -seeded; }
 detection_test() { (cd internal/thirdparty/compare && isolated_test -v -tags seeded -run='^TestDetection$' ./seeded -chart="$PWD/../../docs/detection.svg"); }

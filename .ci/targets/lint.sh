@@ -32,7 +32,7 @@ alerts() {
 # openapi lints the description of gossipd's API. The linter runs without a network, so that it cannot report its use.
 openapi() {
 	need_root
-	has npm || conda nodejs
-	npm install --silent --ignore-scripts --no-audit --prefix "$out/redocly" @redocly/cli@2.83.0
+	get_node
+	npm install --silent --ignore-scripts --no-audit --prefix "$out/redocly" @redocly/cli@2.101.1
 	REDOCLY_TELEMETRY=off unshare --net "$out/redocly/node_modules/.bin/redocly" lint --format=stylish examples/gossipd/openapi.yaml
 }

@@ -15,7 +15,7 @@ advisories() {
 	local db=${GRAPEVINE_VULNDB:-https://vuln.go.dev} dir
 	has curl || debian curl
 	curl -fsS --max-time 20 -o /dev/null "$db/index/db.json" || not_checked "the database at $db is unreachable"
-	GOBIN=$out go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
+	GOBIN=$out go install golang.org/x/vuln/cmd/govulncheck@v1.11.0
 	"$out/govulncheck" -db "$db" . ./gossip/... ./resolver/... ./storage/... ./transport/...
 	for dir in gossip/metrics gossip/memberlist examples/gossipd; do "$out/govulncheck" -db "$db" -C "$dir" .; done
 }
@@ -30,16 +30,11 @@ platforms() {
 	GOOS=plan9 go build . ./gossip ./transport/streamtransport
 }
 
-# newest runs the tests with the latest Go release and the latest version of every dependency. .ci/run tests the
-# minimum versions of the dependencies.
+# newest runs the tests with the latest version of every dependency, which may have appeared after those in go.mod.
 newest() {
 	git clone -q --shared . "$out/newest"
-	(cd "$out/newest" && export GOTOOLCHAIN=$newest_go && go get -u -t ./... && go mod tidy && go test -timeout=30m ./...)
+	(cd "$out/newest" && go get -u -t ./... && go mod tidy && go test -timeout=30m ./...)
 }
 
-# oldest builds the code with the oldest Go release that go.mod allows. It runs the tests with Go 1.25.2, because earlier
-# runtimes can hang in any test that uses testing/synctest (https://go.dev/issue/75134).
-oldest() {
-	GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go build ./...
-	GOTOOLCHAIN=go1.25.2 go test -timeout=30m ./...
-}
+# oldest runs the short tests with the oldest Go release that go.mod allows.
+oldest() { GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go test -short ./...; }

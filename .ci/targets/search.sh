@@ -46,12 +46,9 @@ fuzzing() {
 	local package target
 	while read -r package target; do
 		echo "--- $package $target"
-		# go.dev/issue/75804: before Go 1.27 the end of -fuzztime may be reported as a failure of the target.
 		if ! go -C "$package" test -run='^$' -fuzz="^$target\$" -fuzztime="$(portion 60)s" -fuzzminimizetime=1x . </dev/null >"$out/fuzz" 2>&1; then
-			if grep -q 'Failing input written' "$out/fuzz" || ! grep -q 'context deadline exceeded' "$out/fuzz"; then
-				cat "$out/fuzz"
-				fail "$package $target"
-			fi
+			cat "$out/fuzz"
+			fail "$package $target"
 		fi
 		grep '^fuzz: elapsed' "$out/fuzz" | tail -n 1
 	done <"$out/targets"

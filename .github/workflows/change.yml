@@ -36,7 +36,7 @@ jobs:
           fetch-depth: 0 # the compatibility checks build the latest release
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           cache-dependency-path: "**/go.sum"
       - run: make ${{ matrix.task }}
 
@@ -51,6 +51,6 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           cache-dependency-path: "**/go.sum"
       - run: go test -short ./...

@@ -26,7 +26,7 @@ jobs:
           fetch-depth: 0 # the compatibility checks build the latest release
       - uses: actions/setup-go@v6
         with:
-          go-version: 1.26.x
+          go-version: 1.27.x
           cache-dependency-path: "**/go.sum"
       - uses: mamba-org/setup-micromamba@v3
         with:

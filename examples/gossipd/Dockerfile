@@ -1,6 +1,6 @@
 # Build from the repository root: docker build -t gossipd -f examples/gossipd/Dockerfile .
 # If there is no .git directory, pass the version explicitly: --build-arg VERSION=v1.2.3
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 ENV CGO_ENABLED=0
 WORKDIR /src
 COPY . .

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -88,9 +87,6 @@ func (n *blocklistNode) held() (numbers []int) {
 }
 
 func newBlocklistModel(s *gossiptest.Sim, design blocklistDesign, nodes int) *blocklistModel {
-	if strings.HasPrefix(runtime.Version(), "go1.25") {
-		s.SkipCheck() // The keys come from crypto/rand, which the simulator can seed only from Go 1.26 on.
-	}
 	return &blocklistModel{s: s, design: design, cluster: gossiptest.NewCluster(s, nodes, func(h *gossiptest.Host) *blocklistNode {
 		cfg := h.Config()
 		cfg.KeepInfos = []string{"blocked:"} // Realistic faults include a crash of all nodes.

@@ -5,7 +5,7 @@ go 1.27.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/grapevine-go/grapevine v0.0.0-20270105221153-5db0347b402b
-	github.com/prometheus/client_golang v1.25.0 // v1.16.0: older versions make importers load 400 more modules
+	github.com/prometheus/client_golang v1.25.0
 )
 
 require (

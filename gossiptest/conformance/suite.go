@@ -123,10 +123,9 @@ func (e *hangError) Error() string { return e.summary + "\n" + e.goroutines }
 // A trial is one execution of a test case. Every goroutine started by the case, the harness or the implementation
 // under test belongs to the trial.
 type trial struct {
-	id      string        // profiler label of the trial's goroutines
-	members *goroutineSet // selects the trial's goroutines from a stack dump
-	calls   chan func()   // functions for the test's goroutine to run; see onTest
-	servers serverNet     // the proxies that the harness has started; see Proxy
+	id      string      // profiler label of the trial's goroutines
+	calls   chan func() // functions for the test's goroutine to run; see onTest
+	servers serverNet   // the proxies that the harness has started; see Proxy
 
 	outcome // its err is the error of the check that has failed, without a rule
 
@@ -149,7 +148,7 @@ type trial struct {
 // newTrial returns a new trial. It must be called on the goroutine that will call trial.try.
 func newTrial() trial {
 	id := fmt.Sprintf("%016x", rand.Uint64())
-	return trial{id: id, members: newGoroutineSet(id), calls: make(chan func())}
+	return trial{id: id, calls: make(chan func())}
 }
 
 // onTest runs f on the test's goroutine and waits for it to return. Harness functions must run there because they
@@ -346,15 +345,6 @@ func labelGoroutines(ctx context.Context, id string, f func()) {
 	pprof.Do(ctx, pprof.Labels("gossiptest", id), func(context.Context) { f() })
 }
 
-// dump returns the stacks of all goroutines, starting with the caller's. It first makes the runtime print
-// profiler labels in stack traces, unless GODEBUG already has a setting for them.
-func dump() []string {
-	if old := os.Getenv("GODEBUG"); !strings.Contains(old, "tracebacklabels=") {
-		os.Setenv("GODEBUG", strings.TrimPrefix(old+",tracebacklabels=1", ","))
-	}
-	return goroutines.All()
-}
-
 // waitIdle waits until all of the trial's other goroutines are blocked, so that, for example, a Send that is going
 // to block has done so. With real sockets it can return slightly early, because data may still be in the kernel.
 // Cases therefore use it only to make a situation likely, and never to decide whether a rule was violated.
@@ -400,13 +390,11 @@ type trialGoroutines struct{ running, locking, waiting []string }
 // goroutines returns the stacks of the trial's goroutines, except the caller's.
 func (tr *trial) goroutines() trialGoroutines {
 	var g trialGoroutines
-	stacks := dump()
-	own := stacks[0] // Before Go 1.26, the filter needs this stack in order to recognize the caller's children.
-	for _, stack := range tr.members.filter(stacks) {
-		if stack == own {
+	for _, stack := range goroutines.All()[1:] {
+		header, _, _ := strings.Cut(stack, "\n")
+		if !strings.Contains(header, tr.id) {
 			continue
 		}
-		header, _, _ := strings.Cut(stack, "\n")
 		_, state, _ := strings.Cut(header, "[")
 		switch {
 		case lockingState.MatchString(state):

@@ -21,7 +21,7 @@
 //
 // # Seeded runs
 //
-// The flag -seeded adds the behavior in the rest of this comment. It requires Go 1.26 or 1.27. It fixes the keys of
+// The flag -seeded adds the behavior in the rest of this comment. It requires Go 1.27. It fixes the keys of
 // the runtime's hash functions, so use it only for tests. Call gossiptest.RequireOverlay in the tests that depend on it.
 //
 // The seed of a gossiptest run decides the choice among the ready cases of a select, map iteration order, the order

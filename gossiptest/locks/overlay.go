@@ -121,7 +121,7 @@ func overlay(g goInstallation, changes map[string]change) (map[string]string, er
 		text := string(data)
 		for _, e := range c.edits {
 			if n := strings.Count(text, e.old); n != 1 {
-				return nil, fmt.Errorf("%s is not supported: %q occurs %d times in %s: use Go 1.25, 1.26 or 1.27, or a newer gossiptest/locks", g.GOVERSION, e.old, n, path)
+				return nil, fmt.Errorf("%s is not supported: %q occurs %d times in %s: use Go 1.27, or a newer gossiptest/locks", g.GOVERSION, e.old, n, path)
 			}
 			text = strings.Replace(text, e.old, e.new, 1)
 		}

@@ -81,7 +81,7 @@ func SeededHasProcesses() bool {
 // seededPanic passes a panic that a process has not recovered to the run, which exits the goroutine.
 func seededPanic(v any) {
 	if r, ok := Seeded().(interface{ Panicked(any) }); ok && getg().seededProcess != nil {
-		// In Go 1.27, Goexit resumes the search for deferred calls at the position of the current panic. This panic
+		// Goexit resumes the search for deferred calls at the position of the current panic. This panic
 		// has run them all and has no valid position, so hide it.
 		gp := getg()
 		p := gp._panic

@@ -12,17 +12,13 @@ import (
 // not enough to support a release, because it can make a goroutine runnable in a place that the patches do not cover.
 // gossiptest/DESIGN.md describes how to add one.
 var releases = map[string]map[string]change{
-	"go1.26": {
-		"hash/maphash/maphash_runtime.go": {edits: nameEdits},
-		"runtime/alg.go":                  {edits: hashKeyEdits},
-	},
 	"go1.27": {
 		"hash/maphash/maphash.go":              {edits: nameEdits},
 		"internal/runtime/maps/runtime_alg.go": {edits: hashKeyEdits, add: mixCode},
 	},
 }
 
-// release returns the major release of g, such as "go1.26", or "" if its version is not valid.
+// release returns the major release of g, such as "go1.27", or "" if its version is not valid.
 func (g goInstallation) release() string {
 	v, _, _ := strings.Cut(g.GOVERSION, " ") // experiments or a vendor's name may follow
 	return version.Lang(v)

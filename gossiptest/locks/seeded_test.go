@@ -10,8 +10,8 @@ import (
 // TestSeededVersions checks that -seeded refuses every Go release but those that it knows.
 func TestSeededVersions(t *testing.T) {
 	for version, known := range map[string]bool{
-		"go1.26.8": true, "go1.27.0": true, "go1.26.8 X:boringcrypto": true, "go1.27.3-X:boringcrypto": true,
-		"go1.25.3": false, "go1.28.0": false, "go1.260.1": false, "devel go1.26-abc": false,
+		"go1.27.0": true, "go1.27.5 X:boringcrypto": true, "go1.27.3-X:boringcrypto": true,
+		"go1.26.8": false, "go1.28.0": false, "go1.270.1": false, "devel go1.27-abc": false,
 	} {
 		if _, err := seededChanges(goInstallation{GOVERSION: version}); (err == nil) != known {
 			t.Errorf("seededChanges(%s) returns the error %v", version, err)
@@ -25,9 +25,6 @@ func TestSeededOverlayOfThisGo(t *testing.T) {
 	g, err := findGo()
 	if err != nil {
 		t.Fatal(err)
-	}
-	if g.release() == "go1.25" {
-		t.Skip("-seeded needs a newer Go release than the library does")
 	}
 	patches, err := seededChanges(g)
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 
 // The version of the accessibility checker axe-core, and the SHA-512 checksum of its npm package.
 const (
-	axeVersion = "4.14.1"
-	axeSum     = "FHfa+lmNjQZfJz1q8wKqIDwC6DExcHt/pkjNQb09a3NPjCKg2rhu5qb2S4r76ASyFNNtuFooJpZe37OgudVGtQ=="
+	axeVersion = "4.14.2"
+	axeSum     = "POyDiMUcBlYvKLxbdT37keTrHmXPypL5mdSbI3teL1D0hVD4WyRkz/qSZ8xgS+xnHf10W2cd1Ss6VzMWX7cVWA=="
 )
 
 // fetchAxe downloads axe-core into dir with npm, verifies its checksum, and returns the script.

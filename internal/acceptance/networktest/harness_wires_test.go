@@ -97,8 +97,7 @@ func (m *machine) Addr() net.Addr {
 	return a
 }
 
-// sleep waits for d or the end of ctx. It sets no timer if d is zero, because before Go 1.27 the race detector can crash
-// when two goroutines of a bubble fire such timers at once.
+// sleep waits for d or the end of ctx.
 func sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()

@@ -7,8 +7,7 @@ import (
 	"time"
 )
 
-// Label returns the value of a profiler label in a stack trace, or "". Stack traces have labels since Go 1.26, with
-// GODEBUG=tracebacklabels=1.
+// Label returns the value of a profiler label in a stack trace, or "".
 func Label(stack, key string) string {
 	head, _, _ := strings.Cut(stack, "\n")
 	_, value, _ := strings.Cut(strings.ReplaceAll(head, `"`, ""), key+": ")
@@ -30,7 +29,7 @@ const (
 // WaitInBubble is like synctest.Wait, but also counts a goroutine that waits for a mutex as blocked.
 //
 // The runtime takes a goroutine out of its bubble while it helps the garbage collector. WaitInBubble recognizes such a
-// goroutine by the given label or, if stack traces do not show that label, as in Go 1.25, by its creator.
+// goroutine by the given label or, if the caller does not have that label, by its creator.
 func (w *Waiter) WaitInBubble(label string) {
 	for attempt := range maxSnapshots {
 		w.yield(1 << min(2*attempt, 10)) // back off, because each snapshot stops the other goroutines

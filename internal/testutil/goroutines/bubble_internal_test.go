@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// The stack traces are made up, so that every Go release tests those of Go 1.25.
+// The stack traces are made up, because a test cannot put goroutines into these states.
 func TestIsBubbleBusy(t *testing.T) {
 	const labels, forever = ` labels:{"seed": "1"}`, maxDoubts + 1
 	inState := func(id, parent, state string) goroutine {

@@ -42,7 +42,7 @@ func awaitsEvent(stack string) bool {
 func AwaitsMutex(stack string) bool { return hasState(stack, "sync.Mutex.", "sync.RWMutex.") }
 
 // IsDurablyBlocked reports whether a goroutine is blocked in a way that lets the time of its bubble advance. The mark in the
-// stack trace is not enough, because Go 1.25 keeps printing it after the goroutine has been woken.
+// stack trace is not enough, because the runtime does not promise to drop it after the goroutine has been woken.
 func IsDurablyBlocked(stack string) bool {
 	head, _, _ := strings.Cut(stack, "\n")
 	return strings.Contains(head, "(durable)") && !hasState(head, "runnable", "running", "syscall", "preempted", "copystack")
