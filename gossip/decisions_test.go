@@ -388,7 +388,7 @@ func TestD27WrongChecksumClosesLink(t *testing.T) {
 			return &gossippb.Info{
 				Value: &gossippb.Value{
 					RawBytes:  []byte(value),
-					Checksum:  proto.Uint32(crc32.ChecksumIEEE([]byte(key + "v"))),
+					Checksum:  new(crc32.ChecksumIEEE([]byte(key + "v"))),
 					Timestamp: &gossippb.Timestamp{WallTime: 1},
 				},
 				NodeId: 9, Incarnation: 5, Seq: seq, Hops: 1,

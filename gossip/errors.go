@@ -298,9 +298,8 @@ var (
 
 // reasonText returns the text of err as a single line of at most maxReason bytes.
 func reasonText(err error) string {
-	var panicked *callout.PanicError
 	text := err.Error()
-	if errors.As(err, &panicked) {
+	if panicked, ok := errors.AsType[*callout.PanicError](err); ok {
 		text = panicked.Summary() // omit the stack trace
 	}
 	text = printable.String(strings.Join(strings.Fields(text), " "))

@@ -112,8 +112,7 @@ func addPort(address, port string) string {
 func splitHostPort(address string) (host, port string, err error) {
 	host, port, err = net.SplitHostPort(address)
 	if err != nil {
-		var form *net.AddrError
-		if errors.As(err, &form) {
+		if form, ok := errors.AsType[*net.AddrError](err); ok {
 			return "", "", errors.New(form.Err) // drop the address, which the caller's message already quotes
 		}
 		return "", "", err

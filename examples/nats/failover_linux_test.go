@@ -445,8 +445,8 @@ func (c *failoverCluster) start(ctx context.Context, name string) (m *member, er
 func (c *failoverCluster) tryStart(ctx context.Context, name string) (_ *member, err error) {
 	var closers []func() error
 	stop := sync.OnceValue(func() error {
-		for i := len(closers) - 1; i >= 0; i-- {
-			closers[i]()
+		for _, closer := range slices.Backward(closers) {
+			closer()
 		}
 		return nil
 	})

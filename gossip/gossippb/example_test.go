@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
@@ -17,7 +15,7 @@ func Example() {
 		Delta: map[string]*gossippb.Info{key: {
 			Value: &gossippb.Value{
 				RawBytes: value,
-				Checksum: proto.Uint32(gossippb.Checksum(key, value)),
+				Checksum: new(gossippb.Checksum(key, value)),
 			},
 			NodeId: 1,
 			Seq:    1,

@@ -32,7 +32,7 @@ func TestVectors(t *testing.T) {
 		return &gossippb.Info{
 			Value: &gossippb.Value{
 				RawBytes:  []byte(value),
-				Checksum:  proto.Uint32(gossippb.Checksum(key, []byte(value))),
+				Checksum:  new(gossippb.Checksum(key, []byte(value))),
 				Timestamp: &gossippb.Timestamp{WallTime: 1_700_000_000_000_000_000, Logical: 2},
 				Tag:       3,
 			},

@@ -55,8 +55,7 @@ func (h *handler) post(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	status := http.StatusUnprocessableEntity
-	var why statusError
-	if errors.As(err, &why) {
+	if why, ok := errors.AsType[statusError](err); ok {
 		status = why.status
 		// Discard the form. Otherwise a cross-origin request could get the page to show it prefilled, ready for the
 		// user to submit.

@@ -52,8 +52,8 @@ func closers(v reflect.Value) (all []weak.Pointer[byte]) {
 	case reflect.Interface:
 		return closers(v.Elem())
 	case reflect.Struct:
-		for i := range v.NumField() {
-			all = append(all, closers(v.Field(i))...)
+		for _, field := range v.Fields() {
+			all = append(all, closers(field)...)
 		}
 	}
 	return all

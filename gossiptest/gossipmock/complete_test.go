@@ -35,8 +35,8 @@ func TestMocksAreComplete(t *testing.T) {
 		{real: new(ratelimit.Limiter), mock: new(gossipmock.MockLimiter)},
 	} {
 		real := reflect.TypeOf(tt.real)
-		for i := range real.NumMethod() {
-			name := real.Method(i).Name
+		for method := range real.Methods() {
+			name := method.Name
 			if _, ok := reflect.TypeOf(tt.mock).MethodByName(name); !ok {
 				t.Errorf("%T lacks the method %s of %v: add it to internal/testutil/mocked, and run .ci/generate", tt.mock, name, real)
 			}

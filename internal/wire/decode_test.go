@@ -32,7 +32,7 @@ func message(t *testing.T, m proto.Message) []byte {
 func with(change func(in *gossippb.Info)) *gossippb.Request {
 	value := []byte("value")
 	in := &gossippb.Info{
-		Value:  &gossippb.Value{RawBytes: value, Checksum: proto.Uint32(gossippb.Checksum("k", value))},
+		Value:  &gossippb.Value{RawBytes: value, Checksum: new(gossippb.Checksum("k", value))},
 		NodeId: 1,
 		Seq:    1,
 	}

@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
@@ -44,7 +43,7 @@ func (r *requester) write(key, value string) {
 		NodeId: r.node, Incarnation: r.incarnation, Seq: r.seq, Ttl: int64(time.Hour),
 		Value: &gossippb.Value{
 			RawBytes:  []byte(value),
-			Checksum:  proto.Uint32(gossippb.Checksum(key, []byte(value))),
+			Checksum:  new(gossippb.Checksum(key, []byte(value))),
 			Timestamp: &gossippb.Timestamp{WallTime: time.Now().UnixNano()},
 		},
 	}

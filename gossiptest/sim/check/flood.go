@@ -99,9 +99,7 @@ func (f *Flood) Spread() {
 			}
 		}
 		for _, j := range group[1:] {
-			for key, v := range f.nodes[i] {
-				f.nodes[j][key] = v
-			}
+			maps.Copy(f.nodes[j], f.nodes[i])
 		}
 		f.expose(group, since)
 	}

@@ -354,8 +354,7 @@ func (m *image) wantEvents(ctx context.Context, g *gossip.Gossip, name string, o
 	var got []string
 	for e := range received {
 		payload, err := e.Value()
-		var gap *events.Gap
-		if !errors.As(err, &gap) {
+		if gap, ok := errors.AsType[*events.Gap](err); !ok {
 			got = append(got, string(payload))
 		} else if gap.Reason != events.SenderLost {
 			got = append(got, gap.Error())

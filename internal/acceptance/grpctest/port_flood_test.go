@@ -321,7 +321,7 @@ func floodKeys(t *testing.T, h *hub, frames [][]byte, n int) {
 			for range 100 {
 				key := fmt.Sprintf("flood:%d:%d", i, seq)
 				delta[key] = &gossippb.Info{
-					Value: &gossippb.Value{Checksum: proto.Uint32(crc32.ChecksumIEEE([]byte(key))),
+					Value: &gossippb.Value{Checksum: new(crc32.ChecksumIEEE([]byte(key))),
 						Timestamp: &gossippb.Timestamp{WallTime: time.Now().UnixNano()}},
 					NodeId: id, Incarnation: 5, Seq: seq, Hops: 1, Ttl: int64(3 * time.Second),
 				}

@@ -21,8 +21,8 @@ func TestExtremeTimers(t *testing.T) {
 	skipIfShort(t, "runs many scenarios")
 	timers := reflect.TypeFor[gossip.Timers]()
 	names := []string{"all", "Interval"}
-	for i := range timers.NumField() {
-		names = append(names, timers.Field(i).Name)
+	for field := range timers.Fields() {
+		names = append(names, field.Name)
 	}
 	for _, d := range []time.Duration{1, time.Millisecond, time.Hour, math.MaxInt64} {
 		for _, name := range names {

@@ -224,7 +224,7 @@ func TestOtherClusterIDIsRefused(t *testing.T) {
 		delta := map[string]*gossippb.Info{gossip.KeyClusterID: {
 			Value: &gossippb.Value{
 				RawBytes:  []byte("other"),
-				Checksum:  proto.Uint32(crc32.ChecksumIEEE([]byte(gossip.KeyClusterID + "other"))),
+				Checksum:  new(crc32.ChecksumIEEE([]byte(gossip.KeyClusterID + "other"))),
 				Timestamp: &gossippb.Timestamp{WallTime: 1},
 			},
 			NodeId:      9,

@@ -5,8 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -38,7 +36,7 @@ func TestManyIncarnationsOfOneCaller(t *testing.T) {
 				Delta: map[string]*gossippb.Info{"job": {
 					NodeId: job, Incarnation: inc, Seq: 1, Ttl: int64(time.Hour),
 					Value: &gossippb.Value{
-						RawBytes: val, Checksum: proto.Uint32(gossippb.Checksum("job", val)),
+						RawBytes: val, Checksum: new(gossippb.Checksum("job", val)),
 						Timestamp: &gossippb.Timestamp{WallTime: int64(inc)},
 					},
 				}},

@@ -221,7 +221,7 @@ func TestGossipErrors(t *testing.T) {
 			}, gossip.ErrCorrupt},
 			{"not UTF-8", func(r *gossippb.Request) {
 				r.Delta["\xff"] = proto.Clone(r.Delta["k"]).(*gossippb.Info)
-				r.Delta["\xff"].Value.Checksum = proto.Uint32(gossippb.Checksum("\xff",
+				r.Delta["\xff"].Value.Checksum = new(gossippb.Checksum("\xff",
 					[]byte("v")))
 			}, gossip.ErrCorrupt},
 			{"nil info", func(r *gossippb.Request) { r.Delta["l"] = nil }, gossip.ErrCorrupt},

@@ -16,8 +16,8 @@ import (
 func TestEveryMethodHasARow(t *testing.T) {
 	// Wrappers have this method by convention.
 	want := []string{"transport.Transport.Unwrap", "transport.Link.Unwrap", "resolver.Resolver.Unwrap", "clock.Clock.Unwrap"}
-	for i := range reflect.TypeFor[slog.Handler]().NumMethod() {
-		want = append(want, "slog.Handler."+reflect.TypeFor[slog.Handler]().Method(i).Name)
+	for method := range reflect.TypeFor[slog.Handler]().Methods() {
+		want = append(want, "slog.Handler."+method.Name)
 	}
 	for _, dir := range []string{"transport", "resolver", "clock", "storage"} {
 		want = append(want, find(t, dir, interfaceMethods)...)

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
@@ -20,7 +18,7 @@ import (
 // pastRun writes one key through g in the name of a node that has stopped since.
 func pastRun(g *gossip.Gossip, run int) error {
 	node, inc, key := uint64(run)<<32|1<<50, uint64(time.Now().UnixNano()), fmt.Sprintf("run:%016x", run)
-	value := &gossippb.Value{RawBytes: []byte("1"), Checksum: proto.Uint32(gossippb.Checksum(key, []byte("1"))),
+	value := &gossippb.Value{RawBytes: []byte("1"), Checksum: new(gossippb.Checksum(key, []byte("1"))),
 		Timestamp: &gossippb.Timestamp{WallTime: int64(inc)}}
 	_, err := g.Gossip(context.Background(), &gossippb.Request{NodeId: node, Incarnation: inc, MaxSeq: -1,
 		Delta:  map[string]*gossippb.Info{key: {NodeId: node, Incarnation: inc, Seq: 1, Value: value}},

@@ -61,9 +61,9 @@ func reachableTypes() map[string]reflect.Type {
 		case reflect.Struct:
 			if all[typeName(t)] == nil && strings.HasPrefix(t.PkgPath(), module) {
 				all[typeName(t)] = t
-				for i := range t.NumField() {
-					if t.Field(i).IsExported() {
-						visit(t.Field(i).Type)
+				for field := range t.Fields() {
+					if field.IsExported() {
+						visit(field.Type)
 					}
 				}
 			}

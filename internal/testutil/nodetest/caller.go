@@ -5,8 +5,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
@@ -42,7 +40,7 @@ func (c *Caller) Write(key, value string, at time.Time) *gossippb.Request {
 		NodeId: c.ID, Incarnation: c.Incarnation, Seq: c.Seq,
 		Value: &gossippb.Value{
 			RawBytes:  []byte(value),
-			Checksum:  proto.Uint32(gossippb.Checksum(key, []byte(value))),
+			Checksum:  new(gossippb.Checksum(key, []byte(value))),
 			Timestamp: &gossippb.Timestamp{WallTime: at.UnixNano()},
 		},
 	}
