@@ -5,13 +5,13 @@ go 1.27.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/grapevine-go/grapevine v0.0.0-20270105221153-5db0347b402b
+	github.com/grapevine-go/grapevine v0.0.0-20270108101556-05c41e36dac3
 )
 
 require (
-	github.com/benbjohnson/clock v1.3.0 // indirect
+	github.com/benbjohnson/clock v1.3.5 // indirect
 	github.com/google/go-cmp v0.7.0 // indirect
-	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
-	golang.org/x/text v0.41.0 // indirect
-	google.golang.org/protobuf v1.36.11 // indirect
+	github.com/planetscale/vtprotobuf v0.6.1 // indirect
+	golang.org/x/text v0.45.0 // indirect
+	google.golang.org/protobuf v1.36.12 // indirect
 )
