@@ -5,8 +5,8 @@ go 1.27.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270105221153-5db0347b402b
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270105221157-2f4f91f690fd
+	github.com/grapevine-go/grapevine v0.0.0-20270108101556-05c41e36dac3
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270108101558-9d21846b4997
 	github.com/miekg/dns v1.1.76
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
@@ -25,7 +25,7 @@ require (
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
 	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
-	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
+	github.com/planetscale/vtprotobuf v0.6.1 // indirect
 	github.com/prometheus/client_model v0.6.3 // indirect
 	github.com/prometheus/common v0.72.0 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
