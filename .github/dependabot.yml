@@ -1,22 +1,15 @@
 version: 2
 updates:
-  # The libraries get only security updates, so that they do not raise the versions of their importers needlessly.
-  # "make modules" tests the library with the latest versions every night.
   - package-ecosystem: gomod
-    directories: [/, /gossip/metrics, /gossip/memberlist, /gossiptest/linearizability]
-    schedule:
-      interval: monthly
-    open-pull-requests-limit: 0
-
-  - package-ecosystem: gomod
-    directories: [/examples/*, /internal/thirdparty/*, /.ci/tools]
+    directories: [/, /gossip/metrics, /gossip/memberlist, /gossiptest/linearizability, /examples/*, /internal/thirdparty/*, /.ci/tools]
     schedule:
       interval: monthly
     groups:
-      programs:
+      modules:
         patterns: ["*"]
     ignore:
       - dependency-name: github.com/grapevine-go/grapevine* # .ci/pin updates these
+      - dependency-name: github.com/armon/go-metrics # later versions have another module path
 
   - package-ecosystem: github-actions
     directory: /

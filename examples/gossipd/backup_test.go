@@ -92,6 +92,7 @@ func TestImportDamaged(t *testing.T) {
 			err: `line 2: json: unknown field "expire": the fields are "key", "text", "raw_bytes", "written" and "expires"`},
 		{name: "invalid time", text: a + `{"key":"b","text":"2","written":"1/2/2026"}` + "\n" + end, err: "use a time such as 2026-"},
 		{name: "invalid trailer", text: a + b + `{"infos":"2"}`, err: "line 3: infos must not be a JSON string"},
+		{name: "invalid base64", text: a + `{"key":"b","raw_bytes":"!"}` + "\n" + end, err: "line 2: raw_bytes is not valid base64"},
 		{name: "no value", text: a + `{"key":"b"}` + "\n" + end, err: `line 2: exactly one of "text" and "raw_bytes"`},
 		{name: "a reserved key", text: a + `{"key":"node:1","text":"x"}` + "\n" + end, err: "line 2: the key is reserved for internal use"},
 		{name: "a large value", text: a + `{"key":"b","text":"` + strings.Repeat("x", 1<<20+1) + "\"}\n" + end, err: "line 2: "},

@@ -66,7 +66,7 @@ func TestLeaderDemotesAnother(t *testing.T) {
 	})
 }
 
-// fails checks that test fails, with a report that contains why, as it does with hashicorp/raft v1.7.2. Once raft
+// fails checks that test fails, with a report that contains why, as it does with hashicorp/raft v1.8.0. Once raft
 // is fixed, replace the call with gossiptest.RunSeeds, which takes the same arguments except why.
 func fails(t *testing.T, seeds int, why string, test func(s *gossiptest.Sim)) {
 	t.Helper()

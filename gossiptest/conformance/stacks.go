@@ -36,7 +36,7 @@ func parseStack(text string) stack {
 	var s stack
 	lines := strings.Split(text, "\n")
 	_, s.state, _ = strings.Cut(lines[0], "[")
-	for _, end := range []string{"]", ",", " labels:"} {
+	for _, end := range []string{"]", ","} {
 		s.state, _, _ = strings.Cut(s.state, end)
 	}
 	for i := 2; i < len(lines); i++ {

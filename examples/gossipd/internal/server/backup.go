@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -394,6 +395,8 @@ func lineError(err error) error {
 		return fmt.Errorf(`%w: the fields are "key", "text", "raw_bytes", "written" and "expires"`, err)
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		err = errors.New("incomplete line")
+	case errors.As(err, new(base64.CorruptInputError)): // encoding/json reports this as a wrong type
+		err = errors.New("raw_bytes is not valid base64")
 	case errors.As(err, &kind):
 		err = fmt.Errorf("%s must not be a JSON %s", cmp.Or(kind.Field, "the line"), kind.Value)
 	}
