@@ -231,11 +231,19 @@ func awaitsOwnLock(stack string) bool {
 	return false
 }
 
-// setDebug re-enables rand.Seed, which does nothing by default, unless GODEBUG has a setting for it. Every run calls setDebug,
-// because a test may have changed GODEBUG.
+// setDebug adds two settings to GODEBUG. One re-enables rand.Seed, which does nothing by default. The other keeps goroutine labels in
+// stack traces, including those of panics, because the runtime turns them off when the process changes GODEBUG. Every run calls
+// setDebug, because a test may have changed GODEBUG.
 func setDebug() {
-	if old := os.Getenv("GODEBUG"); !strings.Contains(old, "randseednop=") {
-		os.Setenv("GODEBUG", strings.TrimPrefix(old+",randseednop=0", ","))
+	old := os.Getenv("GODEBUG")
+	text := old
+	for _, setting := range []string{"tracebacklabels=1", "randseednop=0"} {
+		if name, _, _ := strings.Cut(setting, "="); !strings.Contains(text, name+"=") {
+			text += "," + setting
+		}
+	}
+	if text != old {
+		os.Setenv("GODEBUG", strings.TrimPrefix(text, ","))
 	}
 }
 

@@ -162,7 +162,7 @@ func TestInvalidFlags(t *testing.T) {
 			t.Errorf("gossipd %s = nil, want an error", args)
 		}
 		for _, want := range []string{`"--max-keys" flag: not an integer`, `"--max-value" flag: invalid size "b"`,
-			`"--log-level" flag: `, `"--keep-id" flag: not true or false`, `"--dns-server" flag: `, "--cluster is required"} {
+			`"--log-level" flag: `, `"--keep-id" flag: must be true or false`, `"--dns-server" flag: `, "--cluster is required"} {
 			if strings.Count(string(out), want) != 1 {
 				t.Errorf("gossipd %s prints %s, want %q in it once", args, out, want)
 			}

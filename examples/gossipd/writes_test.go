@@ -150,6 +150,7 @@ func TestReplicas(t *testing.T) {
 	b.start()
 	a.follow("members", "--watch")("joined b")
 	a.want("ready", "check", "--wait=30s")
+	b.want("ready", "check", "--wait=30s") // otherwise it refuses reads after a has died
 	const jobs = 1024 + 10 // more than the server deletes in one batch
 	var lines strings.Builder
 	for i := range jobs {

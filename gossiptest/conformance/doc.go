@@ -39,7 +39,7 @@
 // are still returning at its Timeout is reported as too slow.
 //
 // To tell a plugin's goroutines from the others in the process, the suites give them a profiler label (see
-// [runtime/pprof.Do]), and look for it in stack traces, so do not set tracebacklabels=0 in GODEBUG. If a plugin replaces the
+// [runtime/pprof.Do]) and add tracebacklabels=1 to the GODEBUG environment variable. If a plugin replaces the
 // labels of a goroutine, the suites do not see that goroutine.
 //
 // # Time, sockets and the process

@@ -69,7 +69,7 @@ func prepareCut(earlier []socket) (cut func() (found bool)) {
 	// Package net takes the shutdown of a socket that it is still dialing for a spurious wakeup, and waits forever. No
 	// server can cause that, so let the dials of these sockets return first.
 	isDialing := func(stack string) bool { return strings.Contains(stack, "net.(*netFD).connect(") }
-	eventually(time.Second, func() bool { return len(shutdowns) == 0 || !slices.ContainsFunc(goroutines.All(), isDialing) })
+	eventually(time.Second, func() bool { return len(shutdowns) == 0 || !slices.ContainsFunc(dump(), isDialing) })
 	return func() bool {
 		for _, shutdown := range shutdowns {
 			shutdown()

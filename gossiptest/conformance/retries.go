@@ -8,8 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // The code in this file ends an outage within a call, so that a retry inside the plugin succeeds. That finds a retry that
@@ -156,7 +154,7 @@ func (b *briefOutage) endAtRetry(ctx context.Context) briefResult {
 	ended, overlapped := make(chan struct{}), make(chan bool, 1)
 	b.tr.onTest(ctx, func() {
 		defer close(ended)
-		id, _, _ := strings.Cut(goroutines.All()[0], "[")
+		id, _, _ := strings.Cut(dump()[0], "[")
 		go func() {
 			defer release()
 			overlapped <- isStuck(id, ended)
@@ -181,7 +179,7 @@ func isStuck(id string, ended <-chan struct{}) bool {
 			return false
 		default:
 		}
-		for _, stack := range goroutines.All() {
+		for _, stack := range dump() {
 			switch state, ok := strings.CutPrefix(stack, id+"["); {
 			case ok && lockingState.MatchString(state):
 				locked++

@@ -345,6 +345,15 @@ func labelGoroutines(ctx context.Context, id string, f func()) {
 	pprof.Do(ctx, pprof.Labels("gossiptest", id), func(context.Context) { f() })
 }
 
+// dump returns the stacks of all goroutines, starting with the caller's. It first makes the runtime print profiler labels in stack
+// traces, unless GODEBUG already has a setting for them. They are on by default, but only until the process changes GODEBUG.
+func dump() []string {
+	if old := os.Getenv("GODEBUG"); !strings.Contains(old, "tracebacklabels=") {
+		os.Setenv("GODEBUG", strings.TrimPrefix(old+",tracebacklabels=1", ","))
+	}
+	return goroutines.All()
+}
+
 // waitIdle waits until all of the trial's other goroutines are blocked, so that, for example, a Send that is going
 // to block has done so. With real sockets it can return slightly early, because data may still be in the kernel.
 // Cases therefore use it only to make a situation likely, and never to decide whether a rule was violated.
@@ -390,7 +399,7 @@ type trialGoroutines struct{ running, locking, waiting []string }
 // goroutines returns the stacks of the trial's goroutines, except the caller's.
 func (tr *trial) goroutines() trialGoroutines {
 	var g trialGoroutines
-	for _, stack := range goroutines.All()[1:] {
+	for _, stack := range dump()[1:] {
 		header, _, _ := strings.Cut(stack, "\n")
 		if !strings.Contains(header, tr.id) {
 			continue

@@ -16,6 +16,7 @@ func TestOrphanTurnsAreFew(t *testing.T) {
 		t.Skip("the seed decides the order")
 	}
 	// As in package gossiptest, a label identifies the goroutines while the garbage collector has taken them out of the bubble.
+	t.Setenv("GODEBUG", "tracebacklabels=1")
 	pprof.SetGoroutineLabels(pprof.WithLabels(t.Context(), pprof.Labels("seed", "1")))
 	for callers, want := range map[int]uint64{3: 3, 400: 0} {
 		inWorld(t, 1, 1, func(w *simhost.World) {

@@ -112,7 +112,7 @@ func TestConfigErrors(t *testing.T) {
 	}{
 		{name: "unknown", text: "# x\nclutser: demo", want: []string{`gossipd.yaml:2: unknown setting "clutser"`}},
 		{name: "twice", text: "name: a\nname: b", want: []string{"gossipd.yaml:2: name is already set on line 1"}},
-		{name: "switch", text: "keep-id: 7", want: []string{"gossipd.yaml:1: keep-id: ", "flag: not true or false (expected: true or false)"}},
+		{name: "switch", text: "keep-id: 7", want: []string{"gossipd.yaml:1: keep-id: ", "flag: must be true or false (expected: true or false)"}},
 		{name: "number", text: "max-keys: 1e6", want: []string{"gossipd.yaml:1: max-keys: ", "flag: not an integer (expected: maximum number"}},
 		{name: "no setting", text: "check: true", want: []string{"gossipd.yaml:1: --check is only valid on the command line: remove this line"}},
 		{name: "list", text: "name: [a]", want: []string{"gossipd.yaml:1: name: expected a single value"}},

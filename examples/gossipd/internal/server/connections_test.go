@@ -49,7 +49,7 @@ func startWithConnections(t *testing.T, n int) *daemon {
 }
 
 func TestIdleConnectionsMakeRoom(t *testing.T) {
-	for _, text := range []string{"", liveRequest, liveRequest + "\r\n", liveRequest + strings.Repeat("A: b\r\n", 1000)} {
+	for _, text := range []string{"", liveRequest, liveRequest + "\r\n", liveRequest + strings.Repeat("A: "+strings.Repeat("b", 55)+"\r\n", 100)} {
 		synctest.Test(t, func(t *testing.T) {
 			d := startWithConnections(t, 18)
 			w, session := d.startRoomWatch("r"), d.startSession("{}")
@@ -254,7 +254,7 @@ func TestActiveClientsTakeTurns(t *testing.T) {
 }
 
 func TestUnfinishedControlRequests(t *testing.T) {
-	large := liveRequest + strings.Repeat("A: b\r\n", 1000)
+	large := liveRequest + strings.Repeat("A: "+strings.Repeat("b", 55)+"\r\n", 100)
 	synctest.Test(t, func(t *testing.T) {
 		d := startWithConnections(t, 100)
 		send := func(text string) int32 {
