@@ -23,14 +23,19 @@ func depart(w *world, id uint64) { w.add(1, syskeys.Suspicion(id, 1), "1", hour)
 
 // churnExposed deletes n keys that were live when a member went missing.
 func churnExposed(w *world, prefix string, n int) {
+	churnExposedKeys(w, func(i int) string { return fmt.Sprint(prefix, i) }, n)
+}
+
+// churnExposedKeys is like churnExposed, for any layout of keys.
+func churnExposedKeys(w *world, key func(int) string, n int) {
 	for i := range n {
 		w.now, w.steps = w.now+1, 0
-		w.add(1, fmt.Sprint(prefix, i), "v", 0)
+		w.add(1, key(i), "v", 0)
 	}
 	depart(w, uint64(w.now))
 	for i := range n {
 		w.now, w.steps = w.now+1, 0
-		w.remove(1, fmt.Sprint(prefix, i))
+		w.remove(1, key(i))
 	}
 	w.nodes[1].replies = nil
 	w.jump(hour)

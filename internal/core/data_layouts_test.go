@@ -141,9 +141,6 @@ func (l keyLayout) check(t *testing.T, protect ...string) {
 				t.Errorf("the node has %d tombstones, the oldest busy key has %s and the newest %s; want about %d, nothing and a tombstone",
 					c.Tombstones(), show(c.Record(l.busy(0))), show(c.Record(l.busy(n-1))), l.budget)
 			}
-			if got := c.TombstoneUse().Prefix; got != l.want && l.want != "" && protect == nil {
-				t.Errorf("the busy prefix is %q, want %q", got, l.want)
-			}
 		})
 	}
 }
@@ -156,6 +153,27 @@ func TestBusyPrefixEvictsItsOwnTombstones(t *testing.T) {
 		if !l.needsSetting {
 			l.check(t)
 		}
+	}
+}
+
+// A node names the busy prefix only among exposed tombstones, whose room is eight times the budget.
+func TestBusyPrefixIsNamedInEveryLayout(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: takes many steps")
+	}
+	for _, l := range keyLayouts() {
+		if l.needsSetting || l.want == "" || l.want == "node:" { // the tombstone of a descriptor is never exposed
+			continue
+		}
+		t.Run(fmt.Sprint(l.flags, " ", l.flag(1), " beside ", l.busy(1)), func(t *testing.T) {
+			w := newWorld(1, func(c *core.Config) { c.Limits.Tombstones = l.budget / 8 })
+			w.start(1)
+			churnExposedKeys(w, l.flag, l.flags)
+			churnExposedKeys(w, l.busy, 3*l.budget)
+			if got := w.nodes[1].core.TombstoneUse().Prefix; got != l.want {
+				t.Errorf("the busy prefix is %q, want %q", got, l.want)
+			}
+		})
 	}
 }
 

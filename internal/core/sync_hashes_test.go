@@ -51,7 +51,9 @@ func TestRepairBesideWrites(t *testing.T) {
 					for i := 1; i <= 2; i++ {
 						w.apart[3][i], w.apart[i][3] = !isDialer, isDialer
 					}
-					for left := 150; left > 0 && w.holders(key) == "--v"; left-- {
+					// If all nodes write the same keys, two sets of marks show the same difference only by chance. With the longest
+					// delay, that takes two minutes on average.
+					for left := 1200; left > 0 && w.holders(key) == "--v"; left-- {
 						w.work(second)
 					}
 					w.work(second)
