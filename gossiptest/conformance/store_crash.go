@@ -149,8 +149,12 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 		}
 
 		// What the interrupted Put has left behind, such as a temporary file, must not affect a shorter value.
-		tr.mustAfter("after a crash during Put", wantValue(ctx, tr.s, "other", []byte("value")),
-			putValue(ctx, tr.s, "key", []byte("short")), wantValue(ctx, tr.s, "key", []byte("short")), putValue(ctx, tr.s, "key", got))
+		tr.mustAfter("after a crash during Put", wantValue(ctx, tr.s, "other", []byte("value")))
+		tr.under(durableRule, func() {
+			tr.mustAfter("after a crash during Put",
+				putValue(ctx, tr.s, "key", []byte("short")), wantValue(ctx, tr.s, "key", []byte("short")),
+				putValue(ctx, tr.s, "key", got), wantValue(ctx, tr.s, "key", got))
+		})
 	}
 	tr.crashDuringLargePuts(ctx)
 	tr.crashDuringCompaction(ctx)

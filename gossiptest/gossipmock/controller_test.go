@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -156,6 +157,9 @@ func TestChild(t *testing.T) {
 	}
 }
 
+// advanceNotice matches the failure that a simulation prints before it replays the run for its report.
+var advanceNotice = regexp.MustCompile(`and replays that run for its report:\n.*\n`)
+
 // TestUnexpectedCallEndsTest checks that an unexpected call on any goroutine is reported, and that the test then
 // finishes promptly.
 func TestUnexpectedCallEndsTest(t *testing.T) {
@@ -171,7 +175,8 @@ func TestUnexpectedCallEndsTest(t *testing.T) {
 			if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != c.code {
 				t.Errorf("the process ends with %v, want status %d", err, c.code)
 			}
-			if n := strings.Count(text, "Unexpected call to *gossipmock.MockStore.Put("); n != 1 {
+			report := advanceNotice.ReplaceAllString(text, "")
+			if n := strings.Count(report, "Unexpected call to *gossipmock.MockStore.Put("); n != 1 {
 				t.Errorf("the unexpected call is reported %d times, want once", n)
 			}
 			for _, line := range c.lines {

@@ -69,7 +69,10 @@ func launchDaemon(t *testing.T, network *gossiptest.Network, name string, config
 		}
 	})
 	d.stop = func() { cancel(); serving.Wait() }
-	t.Cleanup(d.stop)
+	t.Cleanup(func() {
+		d.stop()
+		time.Sleep(time.Second) // net/http sleeps before it closes a connection with an unread request, and nothing waits for that
+	})
 	return d
 }
 
