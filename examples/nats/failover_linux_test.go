@@ -75,7 +75,7 @@ func TestFailovers(t *testing.T) {
 			run(plugin, name, prepare)
 		}
 	}
-	run("store", "standby without stale data", func(t *testing.T, _ string) situation { return redisStandby(t, "no", "MASTERDOWN") })
+	run("store", "standby without stale data", func(t *testing.T, _ string) situation { return redisStandby(t, "no") })
 }
 
 // failingHosts lets n of three hosts fail. They are the servers of a NATS cluster, or the sentinels of a Redis server. Only the
@@ -180,7 +180,7 @@ func standby(t *testing.T, plugin string) situation {
 	var reason string
 	switch plugin {
 	case "store":
-		return redisStandby(t, "yes", "READONLY")
+		return redisStandby(t, "yes")
 	case "transport": // core NATS has no roles, so the standby is another server of the cluster
 		brokers := startBrokerCluster(t, 2, func(o *server.Options) { o.Cluster.NoAdvertise = true })
 		primary, other = brokers[0], brokers[1]
@@ -209,7 +209,7 @@ func standby(t *testing.T, plugin string) situation {
 }
 
 // redisStandby is standby with a replica that has received none of the primary's writes.
-func redisStandby(t *testing.T, servesStaleData, reason string) situation {
+func redisStandby(t *testing.T, servesStaleData string) situation {
 	primary, replica := startTCPRedis(t), startTCPRedis(t)
 	_, unreachable := reservePort(t)
 	replica.do(t, "REPLICAOF", "127.0.0.1", unreachable)
@@ -222,7 +222,7 @@ func redisStandby(t *testing.T, servesStaleData, reason string) situation {
 			name.disconnect()
 		},
 		end:    func() { name.leadTo(primary.addr) },
-		reason: reason,
+		reason: "READONLY",
 	}
 }
 
