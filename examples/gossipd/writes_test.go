@@ -151,7 +151,7 @@ func TestReplicas(t *testing.T) {
 	a.follow("members", "--watch")("joined b")
 	a.want("ready", "check", "--wait=30s")
 	b.want("ready", "check", "--wait=30s") // otherwise it refuses reads after a has died
-	const jobs = 1024 + 10 // more than the server deletes in one batch
+	const jobs = 1024 + 10                 // more than the server deletes in one batch
 	var lines strings.Builder
 	for i := range jobs {
 		fmt.Fprintf(&lines, `{"key":"job:%d","text":"x"}`+"\n"+`{"key":"task:%[1]d","text":"x"}`+"\n", i)
