@@ -131,8 +131,8 @@ func (t *viewTracker) noteRefresh(old, rec *core.Record, now core.Now) {
 	if !hasChanged && t.includes != nil {
 		hasChanged = t.includes(visibleInfo{rec: old}, now) != t.includes(visibleInfo{rec: rec}, now)
 	}
-	if !hasChanged && old.Node != rec.Node {
-		hasChanged = t.isNotedOwner(NodeID(old.Node)) // the consumer no longer finds the key among that node's entries
+	if writer := old.Writer().Node; !hasChanged && writer != rec.Writer().Node {
+		hasChanged = t.isNotedOwner(NodeID(writer)) // the consumer no longer finds the key among that node's entries
 	}
 	if hasChanged {
 		t.noteUnreported(rec.Key())

@@ -1,0 +1,141 @@
+package persisttest
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+// A backend lists the living backends in a view, and in a map that it derives from the view's changes.
+type backend struct {
+	*grapevine.Node
+	view *gossip.View[string]
+
+	mu      sync.Mutex // guards derived
+	derived map[string]bool
+}
+
+var backendKey = gossip.NewKey("backend", gossip.JSON[string](), nil)
+
+func startBackend(h *gossiptest.Host) *backend {
+	b := &backend{Node: startPod(h), derived: map[string]bool{}}
+	var err error
+	if b.view, err = backendKey.View(b.Gossip, &gossip.ViewOptions[string]{SkipGone: true}); err != nil {
+		h.Sim().Fatal(err)
+	}
+	return b
+}
+
+func (b *backend) Run(ctx context.Context) error {
+	changes, err := b.view.Changes(ctx)
+	if err != nil {
+		return err
+	}
+	for names := range changes {
+		b.mu.Lock()
+		for _, name := range names {
+			if _, b.derived[name] = b.view.Get(name); !b.derived[name] {
+				delete(b.derived, name)
+			}
+		}
+		b.mu.Unlock()
+	}
+	return b.Node.Run(ctx)
+}
+
+func register(s *gossiptest.Sim, c *gossiptest.Cluster[*backend], i int, name string) {
+	_, err := c.Ask(i, func(b *backend) (any, error) { return nil, backendKey.For(name).Put(s.Context(), b.Gossip, "up", nil) })
+	if err != nil {
+		s.Fatal(err)
+	}
+}
+
+// wantBackends lets the cluster settle, and then checks the backends that each running host lists, and the number of entries.
+func wantBackends(s *gossiptest.Sim, c *gossiptest.Cluster[*backend], entries int, want ...string) {
+	s.Helper()
+	s.RunFor(3 * time.Minute)
+	for i := range c.Len() {
+		if !c.Up(i) {
+			continue
+		}
+		b := c.App(i)
+		b.mu.Lock()
+		derived := slices.Sorted(maps.Keys(b.derived))
+		b.mu.Unlock()
+		if shown := slices.Sorted(maps.Keys(maps.Collect(b.view.All()))); !slices.Equal(shown, want) || !slices.Equal(derived, want) {
+			s.Errorf("host %d shows %q, and has derived %q; want %q", i, shown, derived, want)
+		}
+		if n := len(maps.Collect(b.Infos("backend:"))); n != entries {
+			s.Errorf("host %d has %d entries, want %d", i, n, entries)
+		}
+	}
+}
+
+// TestSkipGoneAfterRestartOfAll checks that restored entries stay in the cluster, but out of a view with SkipGone, even if
+// their writer returns under its old ID.
+func TestSkipGoneAfterRestartOfAll(t *testing.T) {
+	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 3, startBackend)
+		for i := range 3 {
+			register(s, c, i, fmt.Sprint("old-", i))
+		}
+		wantBackends(s, c, 3, "old-0", "old-1", "old-2")
+		if err := c.Remove(2); err != nil {
+			s.Fatal(err)
+		}
+
+		for round := range 2 { // the second round restores entries that have been republished
+			c.Crash(0)
+			c.Crash(1)
+			c.Start(0)
+			c.Start(1)
+			wantBackends(s, c, 3+round)
+			register(s, c, 0, "old-0")
+			register(s, c, 1, "new-1")
+			wantBackends(s, c, 4, "new-1", "old-0")
+		}
+		c.Add()
+		wantBackends(s, c, 4, "new-1", "old-0")
+	})
+}
+
+// TestSkipGoneAfterRestartInPartition restarts a node while it is cut off, so that it republishes the entry of a writer that
+// is still running. For one of the two choices of that node, its copy wins the tie against the original.
+func TestSkipGoneAfterRestartInPartition(t *testing.T) {
+	for restorer := range 2 {
+		writer := 1 - restorer
+		for _, gone := range []int{restorer, writer} {
+			t.Run(fmt.Sprintf("%d restores, %d leaves", restorer, gone), func(t *testing.T) {
+				gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+					c := gossiptest.NewCluster(s, 3, startBackend)
+					register(s, c, writer, "a")
+					wantBackends(s, c, 1, "a")
+
+					c.Partition(restorer)
+					c.Crash(restorer)
+					c.Start(restorer)
+					s.RunFor(3 * time.Minute)
+					c.Heal()
+					wantBackends(s, c, 1, "a")
+
+					if err := c.Remove(gone); err != nil {
+						s.Fatal(err)
+					}
+					if gone == writer {
+						wantBackends(s, c, 1)
+					} else {
+						wantBackends(s, c, 1, "a")
+					}
+				})
+			})
+		}
+	}
+}
