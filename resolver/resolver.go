@@ -36,7 +36,9 @@ import (
 
 // Resolver finds the addresses of possible peers.
 //
-// A node calls its resolvers when it starts, about once a minute after that, and whenever it needs another peer.
+// A node calls its resolvers when it starts, about once a minute after that, and whenever it needs another peer. A node
+// without a link may call them about once per gossip.Timers.Resolve.
+//
 // Results must be fresh: a resolver that looks up addresses must do so on every call, or cache them only while they
 // are still valid. That includes following a source that has restarted or been restored, and whose index or revision
 // has therefore gone backward. A Resolver must be safe for concurrent use, because several nodes may share it.
@@ -79,9 +81,9 @@ type Resolver interface {
 	// an error or a correct result from its cache, and never an empty or truncated list. If the source returns its list in pages,
 	// cache the list and its version together, and only once all pages have arrived. After a failure, start at the first page.
 	//
-	// A resolver with several sources must return partial results instead of an error as long as at least one
-	// source responds. Give each source its own timeout. Otherwise a silent one hides all others, because the node cancels the
-	// whole lookup when its own timeout expires.
+	// The previous paragraph is about a single source. A resolver with several sources must return partial results instead of an
+	// error as long as at least one source responds. Give each source its own timeout. Otherwise a silent one hides all others,
+	// because the node cancels the whole lookup after gossip.Timers.Dial. It does so without setting a deadline on ctx.
 	Resolve(ctx context.Context) ([]transport.Addr, error)
 }
 
