@@ -112,7 +112,7 @@ func (c from[T]) AfterFunc(d time.Duration, f func()) Timer { return c.afterFunc
 // Mock can also hang when a channel-based timer is reset before its channel is read. That does not affect Wrap,
 // which uses only AfterFunc.
 //
-// A node accepts the contexts of the Mock's WithTimeout and WithDeadline; docs/testing.md lists the limitations.
+// A node accepts the contexts of the Mock's WithTimeout and WithDeadline; docs/reference/testing.md lists the limitations.
 func Wrap(c bclock.Clock) Clock {
 	wrapped := From(c.Now, c.AfterFunc)
 	if m, ok := c.(*bclock.Mock); ok {

@@ -27,7 +27,8 @@
 //
 // A struct that embeds an interface hides all other methods of the value. So give a wrapper that you write by hand a method
 // "Unwrap() Transport" or "Unwrap() Link" that returns what it wraps. The node follows those methods to find the optional
-// interfaces, and uses the outermost implementation of each. It logs a warning at its start if a wrapper hides one.
+// interfaces, and uses the outermost implementation of each. It logs a warning at its start if a struct that embeds a
+// Transport hides an interface that matters. It does not detect any other kind of wrapper, nor a wrapper of a Link.
 //
 // The node never follows Unwrap for Batcher and Copier, so no frame bypasses a wrapper. For the same reason, embed [Link],
 // and neither a larger interface nor a concrete type. Otherwise the wrapper inherits SendBatch, whose frames bypass its

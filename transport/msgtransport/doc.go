@@ -29,7 +29,8 @@
 // By default, the broker and its other clients can read and forge all traffic. Set the option TLS to encrypt and authenticate
 // links from end to end, with shared keys from [transport.Keyring] or certificates from [transport.LoadTLS]. A certificate must
 // have the name of its node's inbox as a DNS name, unless the configuration or the dialed address has a server name.
-// gossip.Admission then works as usual. The fields Keys and TLS of grapevine.Config do not apply to a transport that you supply.
+// gossip.Admission then works as usual. Leave the fields Keys and TLS of grapevine.Config unset, because grapevine.Start rejects
+// them together with a transport that you supply.
 //
 // The broker still sees the names of the inboxes, and the size and time of each message. It can also delay or close links.
 //

@@ -35,7 +35,8 @@ type Broker struct {
 	//
 	// The connection must pass every message for inbox to deliver, including those that it has published itself. That
 	// function copies the message, does not block, and may be called concurrently and at any time. The subscription may
-	// become active shortly after Connect has returned.
+	// become active shortly after Connect has returned. The broker may still count a connection that has died silently as a
+	// subscriber, so subscribe in such a way that a dead connection takes no share of the inbox's messages.
 	//
 	// For the seed "*", the transport may also connect with the inbox "_any_", which all nodes share. That connection must not end the
 	// node's other one. It does not matter whether the broker passes a message to all subscribers of that inbox, or to one.
@@ -50,6 +51,7 @@ type Broker struct {
 	// The context has no deadline. It is canceled when the transport gives up the attempt, or just before it calls Close, so
 	// it also serves the goroutines of the connection. If Connect returns an error, it must release what it has acquired,
 	// because the Conn is ignored. The error appears in the node's log, without the user, password and query of any URL in it.
+	// So do the errors of Publish. Nothing else is removed, so an error should not contain a password in any other form.
 	Connect func(ctx context.Context, inbox string, deliver func(message []byte)) (Conn, error)
 
 	// MaxMessage is the size in bytes of the largest message that Publish can send, from 512 bytes to 16 MiB. Zero means
