@@ -30,7 +30,8 @@
 //
 // After that list comes advice, if there is any: findings that do not fail the suite, such as a resolver without backoff, a
 // connection pool without keepalives, or a call that is still waiting half a second after its context was canceled. A rule that
-// a contract states with "should" only leads to advice, except as [Proxy] describes. The Run method of a case does not return advice.
+// a contract states with "should" leads at most to advice, with two exceptions. One is a transport's keepalives; see [Proxy]. The other
+// is a resolver's credentials, if the harness's Changing rotates them. The Run method of a case does not return advice.
 //
 // A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has
 // expired. The report shows the calls that did not return and their stacks. Set GOTRACEBACK=all in
@@ -41,6 +42,16 @@
 // To tell a plugin's goroutines from the others in the process, the suites give them a profiler label (see
 // [runtime/pprof.Do]) and add tracebacklabels=1 to the GODEBUG environment variable. If a plugin replaces the
 // labels of a goroutine, the suites do not see that goroutine.
+//
+// # Rules without a case
+//
+// No harness lets the suites check the following rules, and the list at the end of a suite does not name them. Test them yourself:
+//
+//   - For a store, that the result of a failed write is durable once Get or List has returned it, and that nothing is kept for a
+//     deleted key.
+//   - For a transport, the rules of [transport.Refuser] and [transport.PlaintextAllower]. The suite checks only that a wrapper
+//     passes these interfaces on.
+//   - For a resolver, that it lists instances that are not ready.
 //
 // # Time, sockets and the process
 //
