@@ -126,6 +126,14 @@ var brokenDisks = []brokenStoreKind{
 		},
 	},
 	{
+		caughtBy: "failing", how: "takes what it cannot read for damaged",
+		store: func(d *baseDisk) brokenStore {
+			s := withStore(baseStore{d}, func(context.Context) error { return errBroken })
+			s.get = func(context.Context, string) ([]byte, error) { return nil, storage.ErrDamaged }
+			return s
+		},
+	},
+	{
 		caughtBy: "failing", how: "drops what it cannot write",
 		store: func(d *baseDisk) brokenStore {
 			s := withStore(baseStore{d}, func(context.Context) error { return errBroken })

@@ -245,13 +245,13 @@ func tryWaiting(ctx context.Context, tr *storeTrial) {
 }
 
 // tryFailing checks that every call on a failing store returns an error, and that Get does not report the failure
-// as a missing key.
+// as a missing key or a damaged value.
 func tryFailing(ctx context.Context, tr *storeTrial) {
 	tr.replace(ctx, func() storage.Store { return tr.harness.Failing(tr.t, tr.newDir()) })
 	for range 2 {
 		value, err := tr.s.Get(ctx, "key")
-		if err == nil || value != nil || errors.Is(err, storage.ErrNotFound) {
-			tr.fatalf("a Get returned %s and error %v, want nil and an error that does not wrap ErrNotFound", showValue(value), err)
+		if err == nil || value != nil || errors.Is(err, storage.ErrNotFound) || errors.Is(err, storage.ErrDamaged) {
+			tr.fatalf("a Get returned %s and error %v, want nil and an error that wraps neither ErrNotFound nor ErrDamaged", showValue(value), err)
 		}
 		if tr.s.Put(ctx, "key", []byte("value")) == nil {
 			tr.cite(durableRule)

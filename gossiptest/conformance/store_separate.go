@@ -12,7 +12,7 @@ import (
 
 const (
 	separateCase = "separate"
-	separateRule = "Each node needs its own store"
+	separateRule = "One store must then neither change nor list the keys of another"
 )
 
 // sharingRisk returns the risk that remains if the suite has not seen two stores in one database.

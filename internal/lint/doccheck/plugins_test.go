@@ -10,7 +10,6 @@ import (
 func TestPluginsPage(t *testing.T) {
 	sources := []string{
 		"examples/meter/meter.go",
-		"examples/nats/store.go",
 		"examples/plugins/guide_test.go", "examples/plugins/pgstore_test.go",
 		"gossip/example_new_test.go",
 		"gossiptest/conformance/capabilities_test.go",
