@@ -28,10 +28,10 @@ const renameWindowPings = 10
 type identity struct {
 	loopEnv
 	step        func(core.Input)
+	state       *statusDraft
 	incarnation *persist.Incarnation
 
 	instance   uint64 // a hash that distinguishes this process from others with the same ID
-	linkedAt   int64  // monotonic time of the node's first link, or 0 if it has not had one
 	descriptor string // the encoded descriptor that the node last published
 
 	// The address and name of the last process seen to use this node's ID, for error messages.
@@ -60,7 +60,7 @@ func (i *identity) newID() NodeID {
 
 // mayRename reports whether the node can still switch to a new ID without stopping.
 func (i *identity) mayRename() bool {
-	return i.cfg.KeepNodeID && (i.linkedAt == 0 || i.now().Mono-i.linkedAt <= renameWindowPings*int64(i.cfg.Timers.Ping))
+	return i.cfg.KeepNodeID && (i.state.firstLinkAt == 0 || i.now().Mono-i.state.firstLinkAt <= renameWindowPings*int64(i.cfg.Timers.Ping))
 }
 
 // handleDuplicate is called when this node has to give up its ID, because the process at the address winner uses

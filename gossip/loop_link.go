@@ -125,10 +125,6 @@ func (l *links) send(s core.Send) {
 		}
 		k.sending = true
 		k.relation = relateZones(l.state.zone, k.zone)
-		if k.hold != nil {
-			k.hold.frame = s.Frame
-			return
-		}
 		k.out.put(s.Frame)
 	}
 }

@@ -68,9 +68,6 @@ type link struct {
 
 	mayMeetStranger bool // from the core.Dial that opened the link
 
-	hold        *hold // the latest hold that has yet to end, or nil
-	hasTimedOut bool  // whether a hold has ended before the Store had finished
-
 	lead time.Duration // of the peer's wall clock over the local monotonic clock, or 0 if it is unknown
 
 	sentRoute   bool  // whether the writer has been given a wire.Route, whose sending the loop does not track

@@ -89,13 +89,6 @@ func (l *loop) initLinks() {
 		open:        make(map[core.LinkID]*link),
 	}
 
-	l.successor = successor{
-		loopEnv:  l.loopEnv,
-		entries:  &l.store.Entries,
-		commands: &g.commands,
-		holds:    make(map[uint64]*hold),
-	}
-
 	l.dials = dials{
 		needsLocality: func() bool { return l.joining.excusesSeeds && !l.joining.isReady },
 		loopEnv:       l.loopEnv,
@@ -150,6 +143,7 @@ func (l *loop) initMembers(instance uint64) {
 	l.identity = identity{
 		loopEnv:     l.loopEnv,
 		step:        l.step,
+		state:       &l.state,
 		incarnation: &l.store.Incarnation,
 		instance:    instance,
 	}
@@ -357,15 +351,12 @@ func (l *loop) newStore(timers core.Timers) *persist.State {
 		Cluster:        func() string { return l.state.cluster },
 		Members:        l.addresses.sorted,
 		IsOwnBan:       g.barsSelf,
-		IsWaiting:      func(n uint64) bool { return l.calls.isWaiting(n) || l.successor.isWaiting(n) },
-		Stored: func(n uint64) {
-			l.calls.succeed(n)
-			l.successor.end(n)
-		},
-		ErrChanged:   l.publishStatus,
-		Persisted:    l.persisted,
-		Attempted:    l.links.releaseHeld,
-		SeedsChanged: l.resolvers.Resend,
-		Step:         l.step,
+		IsWaiting:      l.calls.isWaiting,
+		Stored:         l.calls.succeed,
+		ErrChanged:     l.publishStatus,
+		Persisted:      l.persisted,
+		Attempted:      l.links.releaseHeld,
+		SeedsChanged:   l.resolvers.Resend,
+		Step:           l.step,
 	})
 }

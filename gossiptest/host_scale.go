@@ -54,7 +54,7 @@ func (c *Cluster[A]) willStart(i int) bool {
 // [Cluster.Start] does nothing for it, and [Cluster.Converged] ignores it. The other hosts keep their indexes.
 //
 // The host is removed in any case, and a nil error means that it has stopped cleanly. Another node has then received the writes of
-// its node, and has persisted them if it has a store that is neither failing nor slow. Remove returns an error if:
+// its node, but may still be storing them. Remove returns an error if:
 //
 //   - the host was down, or had already been removed;
 //   - it was still starting, in which case Remove kills it;

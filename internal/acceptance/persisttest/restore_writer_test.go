@@ -26,9 +26,13 @@ type backend struct {
 var backendKey = gossip.NewKey("backend", gossip.JSON[string](), nil)
 
 func startBackend(h *gossiptest.Host) *backend {
+	return startBackendWith(h, &gossip.ViewOptions[string]{SkipGone: true})
+}
+
+func startBackendWith(h *gossiptest.Host, opts *gossip.ViewOptions[string]) *backend {
 	b := &backend{Node: startPod(h), derived: map[string]bool{}}
 	var err error
-	if b.view, err = backendKey.View(b.Gossip, &gossip.ViewOptions[string]{SkipGone: true}); err != nil {
+	if b.view, err = backendKey.View(b.Gossip, opts); err != nil {
 		h.Sim().Fatal(err)
 	}
 	return b
@@ -137,5 +141,33 @@ func TestSkipGoneAfterRestartInPartition(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// TestKeepWhenCutOffAfterRestart restarts a node while it is cut off. It must keep the restored backends until it can find out
+// that one of them has gone. No event tells it, because no running node remembers that backend.
+func TestKeepWhenCutOffAfterRestart(t *testing.T) {
+	for restorer := range 2 {
+		gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+			c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *backend {
+				return startBackendWith(h, &gossip.ViewOptions[string]{SkipGone: true, KeepWhenCutOff: true})
+			})
+			writer := 1 - restorer
+			register(s, c, writer, "alive")
+			register(s, c, 2, "gone")
+			wantBackends(s, c, 2, "alive", "gone")
+
+			c.Partition(restorer)
+			c.Crash(restorer)
+			c.Start(restorer)
+			wantBackends(s, c, 2, "alive", "gone")
+
+			c.Crash(writer)
+			c.Crash(2)
+			c.Heal()
+			c.Start(writer)
+			register(s, c, writer, "alive")
+			wantBackends(s, c, 2, "alive")
+		})
 	}
 }

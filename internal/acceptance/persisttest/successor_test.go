@@ -32,18 +32,18 @@ func onPod(s *gossiptest.Sim, c *gossiptest.Cluster[*grapevine.Node], i int, f f
 }
 
 // TestScaleDownThenPowerLoss removes all pods but one, each right after it has stored a write and a deletion. The last pod
-// loses power at the moment at which the last removal has succeeded.
+// loses power as soon as its store can have finished, which for a fast store is the moment at which the last removal succeeds.
 func TestScaleDownThenPowerLoss(t *testing.T) {
 	for _, pods := range []int{2, 4} {
-		for _, storeDelay := range []float64{0.001, 0.2} {
-			t.Run(fmt.Sprintf("%d pods, %v s per call", pods, storeDelay), func(t *testing.T) {
+		for _, storeDelay := range []time.Duration{0, 50 * time.Millisecond} {
+			t.Run(fmt.Sprintf("%d pods, %v per call", pods, storeDelay), func(t *testing.T) {
 				gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) { scaleDownThenPowerLoss(s, pods, storeDelay) })
 			})
 		}
 	}
 }
 
-func scaleDownThenPowerLoss(s *gossiptest.Sim, pods int, storeDelay float64) {
+func scaleDownThenPowerLoss(s *gossiptest.Sim, pods int, storeDelay time.Duration) {
 	stored := &gossip.WriteOptions{Stored: true}
 	c := gossiptest.NewCluster(s, pods, startPod)
 	for i := 1; i < pods; i++ {
@@ -53,7 +53,9 @@ func scaleDownThenPowerLoss(s *gossiptest.Sim, pods int, storeDelay float64) {
 	}
 	s.RunFor(time.Minute)
 
-	s.Faults(fault.Fault{Kind: fault.StoreSlow, At: s.Now(), For: time.Minute, Nodes: []int{0}, Amount: storeDelay})
+	if storeDelay > 0 {
+		s.Faults(fault.Fault{Kind: fault.StoreSlow, At: s.Now(), For: time.Minute, Nodes: []int{0}, Amount: storeDelay.Seconds()})
+	}
 	for i := 1; i < pods; i++ {
 		onPod(s, c, i, func(ctx context.Context, n *grapevine.Node) error {
 			if err := n.Delete(ctx, fmt.Sprint("revoked:", i), stored); err != nil {
@@ -65,6 +67,7 @@ func scaleDownThenPowerLoss(s *gossiptest.Sim, pods int, storeDelay float64) {
 			s.Fatal(err)
 		}
 	}
+	s.RunFor(4 * storeDelay) // the write in flight and the next one take two calls each
 	c.PowerOff(0)
 	c.Start(0)
 
@@ -79,8 +82,8 @@ func scaleDownThenPowerLoss(s *gossiptest.Sim, pods int, storeDelay float64) {
 	}
 }
 
-// TestSuccessorWithBadStore checks that a peer whose store hangs or fails still takes the writes of a stopping node in time,
-// and stores them once the store has recovered.
+// TestSuccessorWithBadStore checks that a peer whose store hangs or fails does not delay a stopping node, and stores
+// its writes once the store has recovered. In a large scale-down, a delay would keep other nodes from finding a successor.
 func TestSuccessorWithBadStore(t *testing.T) {
 	for _, bad := range []fault.Fault{{Kind: fault.StoreSlow, Amount: 20}, {Kind: fault.StoreError}} {
 		t.Run(bad.Kind.String(), func(t *testing.T) {
@@ -95,8 +98,8 @@ func TestSuccessorWithBadStore(t *testing.T) {
 				if err := c.Remove(1); err != nil {
 					s.Fatal(err)
 				}
-				if took := s.Now() - began; took > 2*time.Second {
-					s.Errorf("the stop took %v, want at most 2s", took)
+				if took := s.Now() - began; took > 100*time.Millisecond {
+					s.Errorf("the stop took %v, want at most 100ms", took)
 				}
 
 				s.RunFor(2 * time.Minute)
