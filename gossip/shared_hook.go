@@ -122,6 +122,15 @@ func (h host) Incarnation(id uint64) uint64 {
 	return incarnation
 }
 
+func (h host) Writer(key string) (id, incarnation uint64, isUnchecked bool) {
+	rec := h.g.publishedRecord(key)
+	if rec == nil {
+		return 0, 0, false
+	}
+	writer := rec.Writer()
+	return writer.Node, writer.Incarnation, rec.From == core.FromBase && h.g.snapshot.Load().firstLinkAt == 0
+}
+
 func (h host) Pauses() hook.Pauses {
 	return h.g.stats.pauses.Report(h.g.now().Mono, h.g.cfg.Timers.Ping, !h.g.stopping.Load())
 }

@@ -22,7 +22,8 @@
 // A node without a gossip link cannot tell whether the backends have failed or only gossip has. That includes the last
 // survivor of a cluster, such as a client whose only peer was its backend. The resolver then keeps its last list, until the
 // node has had a link again for ten seconds, or for the time given to [NewWithLimit]. Meanwhile, only a backend on the client's
-// own node makes the resolver omit lost or draining backends.
+// own node makes the resolver omit lost or draining backends. If the node has been cut off since its start, the backends
+// on other nodes that it has restored from its Store count as lost last.
 //
 // Set a keepalive on the client, as the example does. Without one, gRPC keeps sending calls to a listed backend whose
 // machine has lost power until TCP gives up, which takes about 15 minutes on Linux.
@@ -260,6 +261,8 @@ func (w *watcher[T]) isLinked() bool { return len(w.g.Outgoing()) > 0 || len(w.g
 // lostLast returns the list that a resolver would have kept if it had been running when the node was cut off: the backends whose
 // nodes were the last to be suspected. A node that was suspected well before some other node has failed while gossip still
 // worked. So has an earlier run of a node, whose permanent entries outlive it.
+//
+// A node that has been cut off since its start knows of no failure, so it keeps all backends on other nodes that it has restored.
 func (w *watcher[T]) lostLast() backends {
 	suspected := make(map[string]time.Duration) // the age of each node's latest suspicion, by the key of its descriptor
 	latest := unlimited
@@ -274,9 +277,10 @@ func (w *watcher[T]) lostLast() backends {
 	kept := make(backends)
 	for key, b := range w.read() {
 		age, isSuspected := suspected[b.descriptor]
-		entry, entryErr := w.g.Explain(key)
-		writer, writerErr := w.g.Explain(b.descriptor)
-		if isSuspected && age-latest < grace && entryErr == nil && writerErr == nil && entry.Incarnation >= writer.Incarnation {
+		_, incarnation, isUnchecked := hook.Of(w.g).Writer(key)
+		writer, err := w.g.Explain(b.descriptor)
+		wasLostLast := isSuspected && age-latest < grace && err == nil && incarnation >= writer.Incarnation
+		if wasLostLast || isUnchecked && !b.local {
 			b.lost = false // the first update records the loss
 			kept[key] = b
 		}
@@ -305,16 +309,20 @@ func (w *watcher[T]) read() backends {
 	all := make(backends)
 	w.mistake = nil
 	for suffix, info := range w.key.ReadFamily(w.g) {
-		b := backend{descriptor: gossip.MakeNodeIDKey(info.NodeID), local: info.NodeID == w.g.GetNodeID()}
+		key, writer := w.key.For(suffix).String(), info.NodeID
+		if id, _, _ := hook.Of(w.g).Writer(key); id != 0 && !info.Own {
+			writer = gossip.NodeID(id) // info.NodeID may only have restored the entry
+		}
+		b := backend{descriptor: gossip.MakeNodeIDKey(writer), local: writer == w.g.GetNodeID()}
 		if info.Err == nil {
 			// Read the descriptor first. Otherwise a writer that leaves in between would seem live without ever having had one.
-			d, _ := w.g.GetNodeDescriptor(info.NodeID) // nil if the writer has no descriptor
+			d, _ := w.g.GetNodeDescriptor(writer) // nil if the writer has no descriptor
 			b.draining = d.GetDraining()
 			b.described = d != nil
 			_, isLive := w.view.Get(suffix)
 			b.addr, b.lost = w.addrOf(info.Value), !isLive
 		}
-		all[w.key.For(suffix).String()] = b
+		all[key] = b
 	}
 	return all
 }

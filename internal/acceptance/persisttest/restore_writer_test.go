@@ -171,3 +171,34 @@ func TestKeepWhenCutOffAfterRestart(t *testing.T) {
 		})
 	}
 }
+
+// TestVersionWhenRestoredEntriesGo checks that View.Version changes at the moment at which KeepWhenCutOff drops a restored entry.
+func TestVersionWhenRestoredEntriesGo(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *backend {
+			return startBackendWith(h, &gossip.ViewOptions[string]{SkipGone: true, KeepWhenCutOff: true})
+		})
+		register(s, c, 1, "gone")
+		s.RunFor(time.Minute)
+		c.Crash(0)
+		c.Crash(1)
+		c.Start(0)
+		wantBackends(s, c, 1, "gone")
+
+		c.Add()
+		view, version, cached := c.App(0).view, uint64(0), false
+		for range 3000 {
+			if v := view.Version(); v != version {
+				version = v
+				_, cached = view.Get("gone")
+			}
+			if _, ok := view.Get("gone"); ok != cached {
+				s.Fatalf("the view has changed under version %d", version)
+			}
+			s.RunFor(10 * time.Millisecond)
+		}
+		if cached {
+			s.Error("the view still has the entry")
+		}
+	})
+}
