@@ -23,7 +23,8 @@
 // survivor of a cluster, such as a client whose only peer was its backend. The resolver then keeps its last list, until the
 // node has had a link again for ten seconds, or for the time given to [NewWithLimit]. Meanwhile, only a backend on the client's
 // own node makes the resolver omit lost or draining backends. If the node has been cut off since its start, the backends
-// on other nodes that it has restored from its Store count as lost last.
+// on other nodes that it has restored from its Store count as lost last, including any that had left earlier. [NewWithLimit]
+// omits them.
 //
 // Set a keepalive on the client, as the example does. Without one, gRPC keeps sending calls to a listed backend whose
 // machine has lost power until TCP gives up, which takes about 15 minutes on Linux.
