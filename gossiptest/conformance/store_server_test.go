@@ -293,7 +293,7 @@ func overlapping(t *testing.T, f func(run func(name string, test func(*testing.T
 }
 
 func TestStoresWithAServer(t *testing.T) {
-	const separate = "Each node needs its own store"
+	const separate = "One store must then neither change nor list"
 	overlapping(t, func(run func(string, func(*testing.T))) {
 		for _, tt := range []struct {
 			name, how string
@@ -380,7 +380,7 @@ func TestSeparateWithoutProxy(t *testing.T) {
 		}}
 	}})
 	err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, "separate", deletingInAll) })
-	wantRule(t, err, "Each node needs its own store", storeContract)
+	wantRule(t, err, "One store must then neither change nor list", storeContract)
 
 	for how, h := range map[string]conformance.StoreHarness{
 		"reuses a name":            withFlaky(clientDesign{ignoresName: true, route: directly}.harness(t)),
