@@ -54,8 +54,16 @@ func (i *identity) adopt(stored, first NodeID) {
 }
 
 // newID generates an ID that is unique with high probability. Like the IDs from [MakeNodeID], it has 52 bits.
+//
+// The ID is higher than the current one if that leaves enough choices. A renamed node republishes its entries with their
+// timestamps, and of two such copies, the one with the higher ID wins.
 func (i *identity) newID() NodeID {
-	return NodeID(max(1, wire.Hash(i.instance, uint64(i.self()))>>12))
+	const ids, minChoices = 1 << 52, 1 << 36
+	random, current := wire.Hash(i.instance, uint64(i.self()))>>12, uint64(i.self())
+	if random <= current && current < ids-minChoices {
+		random = current + 1 + random%(ids-current-1)
+	}
+	return NodeID(max(1, random))
 }
 
 // mayRename reports whether the node can still switch to a new ID without stopping.

@@ -128,7 +128,7 @@ func (h host) Writer(key string) (id, incarnation uint64, isUnchecked bool) {
 		return 0, 0, false
 	}
 	writer := rec.Writer()
-	return writer.Node, writer.Incarnation, rec.From == core.FromBase && h.g.snapshot.Load().firstLinkAt == 0
+	return writer.Node, h.g.liveness.LatestIncarnation(writer), rec.From == core.FromBase && h.g.snapshot.Load().firstLinkAt == 0
 }
 
 func (h host) Pauses() hook.Pauses {

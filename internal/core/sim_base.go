@@ -120,6 +120,7 @@ func (c *Core) resume(inc uint64) {
 	c.state.on(onPersisted)
 	c.catchUp.phase.on(onNoneUnheard)
 	c.setIdentity(c.node, inc)
+	c.firstRun = wire.Run{Node: c.node, Incarnation: inc}
 	c.loadBase()
 	c.trees.self = c.trees.origin(c.node, inc)
 	c.trees.self.own = true

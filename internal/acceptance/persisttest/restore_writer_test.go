@@ -202,3 +202,29 @@ func TestVersionWhenRestoredEntriesGo(t *testing.T) {
 		}
 	})
 }
+
+// TestUpdateAgreesWithViewAfterRestore checks that Update finds a restored entry exactly if its view shows it. A total must survive
+// a restart of all nodes, and a claim of a writer that has gone must not, or nobody could ever take it over.
+func TestUpdateAgreesWithViewAfterRestore(t *testing.T) {
+	for skipGone, want := range map[bool]string{false: "up again", true: " again"} {
+		gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+			c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *backend {
+				return startBackendWith(h, &gossip.ViewOptions[string]{SkipGone: skipGone})
+			})
+			register(s, c, 0, "a")
+			s.RunFor(time.Minute)
+			c.Crash(0)
+			c.Start(0)
+			s.RunFor(time.Minute)
+
+			got, err := c.Ask(0, func(b *backend) (any, error) {
+				err := b.view.Update(s.Context(), "a", func(old string, _ bool) (string, error) { return old + " again", nil })
+				value, _ := b.view.Get("a")
+				return value, err
+			})
+			if got != want || err != nil {
+				s.Errorf("with SkipGone %t, the updated value is %q, %v; want %q", skipGone, got, err, want)
+			}
+		})
+	}
+}

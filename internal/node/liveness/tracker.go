@@ -52,6 +52,15 @@ func (t *Tracker) LiveIncarnation(id uint64, now core.Now) (incarnation uint64, 
 	return rec.Incarnation, at
 }
 
+// LatestIncarnation returns the incarnation that the process with the given first run has reached, as far as the descriptor of
+// its node tells. That is the incarnation of first, unless the process has raised it. The process may have ended.
+func (t *Tracker) LatestIncarnation(first wire.Run) uint64 {
+	if rec := t.record(syskeys.Descriptor(first.Node)); rec != nil && rec.Node == first.Node && rec.Author() == first {
+		return rec.Incarnation
+	}
+	return first.Incarnation
+}
+
 // FailsAt returns the monotonic time at which the member with the given descriptor counts as failed, which may be in the
 // past. It returns 0 and false if that descriptor is not suspected. The descriptor must not be nil.
 func (t *Tracker) FailsAt(descriptor *core.Record) (at int64, isSuspected bool) {

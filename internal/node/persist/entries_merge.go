@@ -93,7 +93,8 @@ func isEquivalent(a, b *core.Record) bool {
 	if a.Stamp() != b.Stamp() || a.State != b.State || a.Horizon() != b.Horizon() || a.Value() != b.Value() {
 		return false
 	}
-	return a.State != wire.Live || max(a.Expires(), b.Expires())-min(a.Expires(), b.Expires()) <= jobs.ClockJump
+	return a.State != wire.Live ||
+		a.Writer() == b.Writer() && max(a.Expires(), b.Expires())-min(a.Expires(), b.Expires()) <= jobs.ClockJump
 }
 
 // corrections returns the records to append to a Store that holds the records intact, so that it holds the records own. The node is
