@@ -43,7 +43,8 @@ func TestFailedCompactionLeavesRoom(t *testing.T) {
 	})
 }
 
-// TestLossWithoutRoomForRewrite loses or damages the largest value, in a store that has room for little more than those.
+// TestLossWithoutRoomForRewrite loses or damages the largest value, in a store that has room for little more than those. A store
+// of over 12 MiB takes no write without 1 MiB for compactions. The node must then report that, and recover once the store has the room.
 func TestLossWithoutRoomForRewrite(t *testing.T) {
 	for name, spoil := range map[string]func(*database, string){
 		"missing": func(d *database, key string) { d.drop(key) },
@@ -54,9 +55,17 @@ func TestLossWithoutRoomForRewrite(t *testing.T) {
 				aimed(t, func(w *world) {
 					p := w.start("alone", pod())
 					p.load("key", workload{short: 40, complete: 100, full: 400}.size(), 100_000)
-					w.db.setCapacity(w.db.size() + free)
+					size := w.db.size()
+					w.db.setCapacity(size + free)
 					spoil(w.db, w.db.largestWith(keyPrefix+"key"))
 					time.Sleep(time.Hour)
+					if size > 12<<20 && free < 1<<20 {
+						if len(p.logged(errFull.Error())) == 0 {
+							w.t.Errorf("the node has not logged %q", errFull)
+						}
+						w.db.setCapacity(size + 2_000_000) // a damaged segment keeps its room until the rewrite ends
+						time.Sleep(20 * time.Minute)
+					}
 					p.wantStoring()
 					w.wantIntact(pod())
 				})

@@ -1,8 +1,11 @@
 package overlaptest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -61,10 +64,14 @@ func allStrangers() []strangers {
 // startTogether starts both nodes on the empty store at the same time, so that neither finds the ID of the other.
 func (s strangers) startTogether(w *world) (owner, intruder *process) {
 	w.t.Helper()
-	// Each node reads the store before either of them has written to it.
-	slowWrite := func() injector { return faultAtNth(1, call.isWrite, fault{stall: time.Second}) }
-	owner = w.launch("owner", s.owner.with(slowWrite()))
-	intruder = w.launch("intruder", s.intruder.with(slowWrite()))
+	// A node reads the index and later the ID, and writes each afterward. Both nodes must have read before either writes.
+	slowWrites := func() injector {
+		index := faultAtNth(1, call.isWrite, fault{stall: time.Second})
+		id := faultAtNth(1, func(c call) bool { return c.isWrite() && strings.HasPrefix(c.key, "gossip.self.") }, fault{stall: time.Second})
+		return func(c call, r *rand.Rand) fault { return cmp.Or(index(c, r), id(c, r)) }
+	}
+	owner = w.launch("owner", s.owner.with(slowWrites()))
+	intruder = w.launch("intruder", s.intruder.with(slowWrites()))
 	for _, p := range []*process{owner, intruder} {
 		<-p.started
 		w.must(p.startErr)
