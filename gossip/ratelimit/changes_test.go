@@ -128,6 +128,25 @@ func TestNewNodeDoesNotCancelDebt(t *testing.T) {
 	})
 }
 
+// A burst on a large cluster causes a larger debt than one on a small cluster can. A new node must copy all of it.
+func TestDebtSurvivesScaleDownAndDeploy(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 8, 100, 100*time.Second, nil)
+		for i := range 8 {
+			c.App(i).limiter.AllowN("a", 100)
+		}
+		s.RunFor(5 * time.Second)
+		for i := 2; i < 8; i++ {
+			must(s, c.Stop(i))
+		}
+		c.restart(1)
+		s.RunFor(5 * time.Second)
+		want := int(c.App(0).limiter.Delay("a", 1).Seconds())
+		c.wantCount("seconds until the next request on the old node", want, 600, 700)
+		c.wantCount("seconds until the next request on the new node", int(c.App(1).limiter.Delay("a", 1).Seconds()), want-1, want+1)
+	})
+}
+
 // Some nodes lower their limit only after a burst, and forgive a part of it. When they admit the next burst, the other nodes must
 // not take that for a higher limit and forgive the new burst too.
 func TestUnequalDebtsDoNotCancelTheNextBurst(t *testing.T) {
