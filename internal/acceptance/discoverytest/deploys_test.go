@@ -20,7 +20,7 @@ import (
 // function fault is called with the running nodes before one of the batches.
 func (w *world) roll(nodes []*node, batch int, s spec, fault func(running []*node)) []*node {
 	w.t.Helper()
-	steps := 2 * len(nodes) / batch
+	steps, excuses := 2*len(nodes)/batch, 2
 	var unconfirmed []string // Shutdown hands these to one node, which need not be the one that the next node catches up from
 	for step := range steps {
 		if step == int(w.seed)%steps {
@@ -32,10 +32,17 @@ func (w *world) roll(nodes []*node, batch int, s spec, fault func(running []*nod
 		// A node that is still cut off by the fault cannot pass on a write, whatever its seeds are.
 		w.await("linked", time.Minute, func() error { return w.apart(nodes) })
 		for _, old := range nodes[:batch] {
-			unconfirmed = append(unconfirmed, "last:"+old.name)
 			w.check(old.Put(w.t.Context(), "last:"+old.name, nil, nil))
 		}
-		w.shutDown(nodes[:batch]...)
+		for i, err := range w.tryShutDown(nodes[:batch]...) {
+			// The search for a successor is short (rule H3), so lost messages can defeat it. Shutdown must then say so.
+			if errors.Is(err, gossip.ErrTooFewPeers) && w.isLossy() && excuses > 0 {
+				excuses--
+				continue
+			}
+			w.check(err)
+			unconfirmed = append(unconfirmed, "last:"+nodes[i].name)
+		}
 		nodes = nodes[batch:]
 	}
 	w.written = append(w.written, unconfirmed...)

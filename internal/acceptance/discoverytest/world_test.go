@@ -260,6 +260,11 @@ func (n *node) lacks(keys []string) error {
 // shutDown stops nodes together, and gracefully.
 func (w *world) shutDown(nodes ...*node) {
 	w.t.Helper()
+	w.check(errors.Join(w.tryShutDown(nodes...)...))
+}
+
+// tryShutDown is like shutDown, but returns the result of each node's Shutdown.
+func (w *world) tryShutDown(nodes ...*node) []error {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 3*time.Minute)
 	defer cancel()
 	errs := make([]error, len(nodes))
@@ -268,7 +273,13 @@ func (w *world) shutDown(nodes ...*node) {
 		wg.Go(func() { errs[i] = n.Shutdown(ctx) })
 	}
 	wg.Wait()
-	w.check(errors.Join(errs...))
+	return errs
+}
+
+// isLossy reports whether the broker loses messages at random.
+func (w *world) isLossy() (is bool) {
+	w.locked(func() { is = w.loss > 0 })
+	return is
 }
 
 // crash stops a node without letting it publish anything.

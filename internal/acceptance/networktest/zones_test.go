@@ -331,10 +331,16 @@ func testZonesOfRealNodes(t *testing.T, labelsLate bool) {
 				}
 			}
 		})
+		spread := 100 * time.Millisecond
+		if labelsLate {
+			// The trees are older than the labels. The gateways of both other zones may in turn wait for a former parent, each
+			// for an advert and three graft timeouts.
+			spread = 150 * time.Millisecond
+		}
 		for i, p := range all {
 			value := strings.Repeat("x", size+i)
 			p.put(t, "ring", value)
-			time.Sleep(100 * time.Millisecond)
+			time.Sleep(spread)
 			must(t, have("ring", value, all...))
 			time.Sleep(2 * time.Second) // a node waits longer for a parent that has just sent it a large value
 		}
