@@ -5,6 +5,16 @@ import (
 	"time"
 )
 
+// A wrong snapshot must not lock a tenant out for longer than a burst on a large cluster can, because every deploy would pass its debt on.
+func TestCopiedDebtIsBounded(t *testing.T) {
+	r := rules{nodes: 2, interval: minInterval, allowance: defaultAllowance}
+	b := &bucket{quota: newQuota(100, 100*time.Second), tokens: 100}
+	b.inherit(r, -1e15)
+	if b.tokens > -2500 || b.tokens < -3000 {
+		t.Errorf("the bucket has %v tokens, want about a quarter of the limit less for each of 100 nodes", b.tokens)
+	}
+}
+
 // A node whose reports do not arrive has only its share of the limit. Every such node would borrow the same refill.
 func TestUnheardNodeDoesNotLend(t *testing.T) {
 	for _, unheard := range []bool{false, true} {
