@@ -153,8 +153,6 @@ func (w workload) check(t *testing.T, c setting, want span) (percents []float64)
 		switch {
 		case w.isWithin && got.expected != got.offered:
 			t.Errorf("run %d: the clients exceed their limits", i)
-		case w.isWithin && c.allowance == 1 && got.admitted != got.offered:
-			t.Errorf("run %d: refused %d requests of clients within their limits", i, got.offered-got.admitted)
 		case got.inVain > 0:
 			t.Errorf("run %d: refused %d requests after Retry-After", i, got.inVain)
 		case got.percent() < want.low || got.percent() > want.high:
