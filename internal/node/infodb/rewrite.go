@@ -26,15 +26,15 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 		c.include(p)
 	}
 	if len(c.rest) > 0 && len(c.parts) > 0 && db.MayBeFull(note) {
-		// The new keys must not take the room of the spare, or the store could never be compacted again. The last resort after a
-		// loss is exempt, because its records include confirmed ones.
+		// The new keys must not take the room of the spare, or the store could never be compacted again. That holds for lost
+		// keys too: they are mixed with unconfirmed ones, and may not fit even then.
 		if err := c.flush(ctx); err != nil {
 			return err
 		}
 		if !note.IsFinal {
 			db.restoreSpare(ctx)
 		}
-		c.step.isCompaction = db.isRecovering && note.MayWait
+		c.step.isCompaction = false
 	}
 
 	// Only now that all records are stored is it safe to replace the segments whose contents the DB has not looked at.
