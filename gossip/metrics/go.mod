@@ -4,7 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270108175503-84e665279716
+	github.com/grapevine-go/grapevine v0.0.0-20270108180157-024b8898b140
 	github.com/prometheus/client_golang v1.25.0
 )
 
