@@ -105,4 +105,4 @@ thousand() {
 # detection compares the time to detect a failure, and the false failures, with those of memberlist. It rewrites the chart
 # in docs/benchmarks.md.
 detection() { with_overlay detection_test -seeded; }
-detection_test() { (cd internal/thirdparty/compare && isolated_test -v -tags seeded -run='^TestDetection$' ./seeded -chart="$PWD/../../docs/detection.svg"); }
+detection_test() { (cd internal/thirdparty/compare && isolated_test -v -tags seeded -run='^TestDetection$' ./seeded -chart="$PWD/../../../docs/detection.svg"); }
