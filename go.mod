@@ -6,7 +6,7 @@ require (
 	github.com/benbjohnson/clock v1.3.5
 	github.com/golang/mock v1.6.0
 	github.com/google/go-cmp v0.7.0
-	github.com/planetscale/vtprotobuf v0.6.1
+	github.com/planetscale/vtprotobuf v0.6.2
 	golang.org/x/net v0.65.0
 	golang.org/x/text v0.45.0
 	google.golang.org/grpc v1.86.0
@@ -15,5 +15,5 @@ require (
 
 require (
 	golang.org/x/sys v0.51.0 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260921155816-b14227669459 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20261221170044-6871568f69e5 // indirect
 )
