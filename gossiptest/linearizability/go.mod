@@ -5,13 +5,13 @@ go 1.27.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/grapevine-go/grapevine v0.0.0-20270108180157-024b8898b140
+	github.com/grapevine-go/grapevine v0.0.0-20270108181205-6c662ebc147c
 )
 
 require (
 	github.com/benbjohnson/clock v1.3.5 // indirect
 	github.com/google/go-cmp v0.7.0 // indirect
-	github.com/planetscale/vtprotobuf v0.6.1 // indirect
+	github.com/planetscale/vtprotobuf v0.6.2 // indirect
 	golang.org/x/text v0.45.0 // indirect
 	google.golang.org/protobuf v1.36.12 // indirect
 )
