@@ -44,10 +44,11 @@ func isAlone() bool {
 
 // needProcess skips the case unless it can restrict the file descriptors of the process.
 func (tr *trial) needProcess() {
-	switch {
-	case !hasDescriptors || inBubble():
+	if !hasDescriptors || inBubble() {
 		tr.skip("the case restricts the process; run it on a Unix system, outside a synctest bubble")
-	case !isAlone():
+	}
+	eventually(10*tick, isAlone) // on a busy machine, the goroutine of the previous test may not have exited yet
+	if !isAlone() {
 		tr.skip(notAlone)
 	}
 }
