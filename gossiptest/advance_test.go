@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -60,6 +61,27 @@ func TestClockAloneExpiresAnEntry(t *testing.T) {
 			}
 			if _, after := n.GetInfo("k"); before == nil || after == nil {
 				t.Fatalf("after the TTL, GetInfo = %v before Sync and %v after, want ErrNotFound", before, after)
+			}
+		}
+	})
+}
+
+// The runtime takes a goroutine out of its bubble while it starts or helps a garbage collection.
+func TestAdvanceInBubbleWaitsDuringGarbageCollections(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(1))
+	synctest.Test(t, func(t *testing.T) {
+		clk := gossiptest.NewClock(time.Time{})
+		for range 100 {
+			var last atomic.Pointer[[]*int]
+			var isDone atomic.Bool
+			go func() {
+				for range 20 {
+					last.Store(new(make([]*int, 1<<14)))
+				}
+				isDone.Store(true)
+			}()
+			if gossiptest.Advance(t, clk, 0); !isDone.Load() {
+				t.Fatal("Advance has returned while a goroutine was running")
 			}
 		}
 	})

@@ -23,14 +23,23 @@ type Waiter struct {
 // timeout.
 func (w *Waiter) Wait(timeout time.Duration) (busy string) {
 	var watch *Stopwatch
+	rechecks := 0 // the successive snapshots in which only a goroutine that seems to be outside the bubble was busy
 	began, period := time.Now(), timeout/lapsPerTimeout+1
 	for attempt, total := 0, time.Duration(0); ; attempt++ {
 		runtime.Gosched()
 		all := w.snapshot()
-		if busy = findBusy(all); busy == "" || total >= timeout {
+		inBubble := Bubble(all[0].stack) != ""
+		busy = findBusy(all)
+		if busy == "" && inBubble && rechecks < maxDoubts && w.isBubbleBusy(all, "") { // see WaitInBubble
+			rechecks++
+			w.yield(1 << min(2*rechecks, 10))
+			continue
+		}
+		if busy == "" || total >= timeout {
 			return busy
 		}
-		if attempt < 3 || Bubble(all[0].stack) != "" { // in a bubble, sleeping would advance the bubble's time
+		rechecks = 0
+		if attempt < 3 || inBubble { // in a bubble, sleeping would advance the bubble's time
 			continue
 		}
 		// Each snapshot stops the goroutines that are being waited for, so back off. After one period, take only one
