@@ -3,8 +3,7 @@ package server
 import (
 	"errors"
 	"fmt"
-	"net/http"
-	"net/http/httptest"
+	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -16,10 +15,19 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-func importText(s *Server, text string) string {
-	w := httptest.NewRecorder()
-	s.handler().ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/backup", strings.NewReader(text)))
-	return fmt.Sprint(w.Code, " ", w.Body.String())
+// importText imports a backup, and returns the status and the body of the response.
+func importText(d *daemon, text string) string {
+	d.t.Helper()
+	resp, err := d.send(d.t.Context(), "PUT /v1/backup", text)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	return fmt.Sprint(resp.StatusCode, " ", string(body))
 }
 
 func oldLines(n int, text string, at time.Time) string {
@@ -32,11 +40,11 @@ func oldLines(n int, text string, at time.Time) string {
 }
 
 // startCutOff starts a daemon that cannot reach its seeds.
-func startCutOff(t *testing.T, network *gossiptest.Network) *Server {
+func startCutOff(t *testing.T, network *gossiptest.Network) *daemon {
 	d := launchDaemon(t, network, "n", func(s *Server) { network.Partition([]transport.Addr{s.Config.Transport.Addr()}) })
 	d.isCutOff = true
 	time.Sleep(time.Minute)
-	return d.Server
+	return d
 }
 
 func TestImportWhileSeedsAreDown(t *testing.T) {
@@ -82,7 +90,7 @@ func TestImportJustAfterStart(t *testing.T) {
 		}
 		time.Sleep(11 * time.Minute)
 
-		s := launchDaemon(t, network, "n", configure).Server
+		s := launchDaemon(t, network, "n", configure)
 		time.Sleep(10 * time.Millisecond)
 
 		out := importText(s, oldLines(1, "on", written))
