@@ -71,15 +71,20 @@ func TestAdvanceInBubbleWaitsDuringGarbageCollections(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1))
 	synctest.Test(t, func(t *testing.T) {
 		clk := gossiptest.NewClock(time.Time{})
-		for range 100 {
+		for i := range 60 {
 			var last atomic.Pointer[[]*int]
 			var isDone atomic.Bool
-			go func() {
+			work := func() {
 				for range 20 {
 					last.Store(new(make([]*int, 1<<14)))
 				}
 				isDone.Store(true)
-			}()
+			}
+			if i%2 == 0 {
+				go work()
+			} else {
+				go func() { go work() }() // its creator cannot tell its bubble
+			}
 			if gossiptest.Advance(t, clk, 0); !isDone.Load() {
 				t.Fatal("Advance has returned while a goroutine was running")
 			}

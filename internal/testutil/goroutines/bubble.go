@@ -9,9 +9,6 @@ import (
 
 // Label returns the value of a profiler label in a stack trace, or "".
 func Label(stack, key string) string {
-	if key == "" {
-		return ""
-	}
 	head, _, _ := strings.Cut(stack, "\n")
 	_, value, _ := strings.Cut(strings.ReplaceAll(head, `"`, ""), key+": ")
 	return value[:max(strings.IndexAny(value, ",}"), 0)]

@@ -23,23 +23,28 @@ type Waiter struct {
 // timeout.
 func (w *Waiter) Wait(timeout time.Duration) (busy string) {
 	var watch *Stopwatch
-	rechecks := 0 // the successive snapshots in which only a goroutine that seems to be outside the bubble was busy
+	rechecks := 0 // the successive snapshots in which only goroutines that appear outside the bubble were busy
 	began, period := time.Now(), timeout/lapsPerTimeout+1
 	for attempt, total := 0, time.Duration(0); ; attempt++ {
 		runtime.Gosched()
 		all := w.snapshot()
-		inBubble := Bubble(all[0].stack) != ""
 		busy = findBusy(all)
-		if busy == "" && inBubble && rechecks < maxDoubts && w.isBubbleBusy(all, "") { // see WaitInBubble
-			rechecks++
-			w.yield(1 << min(2*rechecks, 10))
+		if Bubble(all[0].stack) != "" { // sleeping would advance the bubble's time
+			switch isKnown, isPossible := findAbsent(all); {
+			case busy != "":
+				rechecks = 0
+			case !isKnown && (!isPossible || rechecks == maxDoubts): // other tests may keep starting goroutines
+				return ""
+			default:
+				rechecks = min(rechecks+1, maxDoubts)
+				yieldBriefly()
+			}
 			continue
 		}
 		if busy == "" || total >= timeout {
 			return busy
 		}
-		rechecks = 0
-		if attempt < 3 || inBubble { // in a bubble, sleeping would advance the bubble's time
+		if attempt < 3 {
 			continue
 		}
 		// Each snapshot stops the goroutines that are being waited for, so back off. After one period, take only one
@@ -54,6 +59,13 @@ func (w *Waiter) Wait(timeout time.Duration) (busy string) {
 		time.Sleep(period)
 		counted, _ := watch.Lap(period, func(stack string) bool { return IDOf(stack) == IDOf(busy) })
 		total += counted
+	}
+}
+
+// yieldBriefly gives a garbage collection some time, which the snapshots would otherwise keep interrupting.
+func yieldBriefly() {
+	for n, began := 0, cpuTime(); n < 1<<10 && cpuTime()-began < maxYield; n++ {
+		runtime.Gosched()
 	}
 }
 
