@@ -115,7 +115,7 @@ type Host interface {
 
 	// Writer returns the ID and the latest incarnation of the process that wrote the live entry under key, or zeros if there is
 	// no such entry. Unlike Info.NodeID, it does not name a node that has only restored the entry. The result isUnchecked says
-	// that this node has restored the entry, and has not had a link over which it could learn whether that process has ended.
+	// that this node has restored the entry, and has not had a link over which it could learn whether that process has stopped.
 	// Writer does not see pending writes.
 	Writer(key string) (id, incarnation uint64, isUnchecked bool)
 
