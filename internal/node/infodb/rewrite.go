@@ -27,7 +27,7 @@ func (db *DB) Rewrite(ctx context.Context, note Note, all map[string]*core.Recor
 	}
 	if len(c.rest) > 0 && len(c.parts) > 0 && db.MayBeFull(note) {
 		// The new keys must not take the room of the spare, or the store could never be compacted again. That holds for lost
-		// keys too: they are mixed with unconfirmed ones, and may not fit even then.
+		// keys too: they are mixed with unconfirmed ones, and may not fit even in that room.
 		if err := c.flush(ctx); err != nil {
 			return err
 		}

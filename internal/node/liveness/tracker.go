@@ -53,7 +53,7 @@ func (t *Tracker) LiveIncarnation(id uint64, now core.Now) (incarnation uint64, 
 }
 
 // LatestIncarnation returns the incarnation that the process with the given first run has reached, as far as the descriptor of
-// its node tells. That is the incarnation of first, unless the process has raised it. The process may have ended.
+// its node tells. That is the incarnation of first, unless the process has raised it. The process may have stopped.
 func (t *Tracker) LatestIncarnation(first wire.Run) uint64 {
 	if rec := t.record(syskeys.Descriptor(first.Node)); rec != nil && rec.Node == first.Node && rec.Author() == first {
 		return rec.Incarnation

@@ -3,7 +3,7 @@ package goroutines
 import "sync"
 
 // The runtime takes a goroutine out of its bubble while it starts or helps a garbage collection. Its stack trace then looks like that of
-// any goroutine outside. A goroutine never changes its bubble, though, so earlier snapshots usually tell the two apart.
+// any goroutine outside. A goroutine stays in the bubble in which it was started, though, so earlier snapshots usually tell the two apart.
 
 // A membership is what the snapshots have shown of one goroutine.
 type membership struct {

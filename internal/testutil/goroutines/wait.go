@@ -23,7 +23,7 @@ type Waiter struct {
 // timeout.
 func (w *Waiter) Wait(timeout time.Duration) (busy string) {
 	var watch *Stopwatch
-	rechecks := 0 // the successive snapshots in which only goroutines that appear outside the bubble were busy
+	rechecks := 0 // the successive snapshots in which only goroutines of an unknown bubble were busy
 	began, period := time.Now(), timeout/lapsPerTimeout+1
 	for attempt, total := 0, time.Duration(0); ; attempt++ {
 		runtime.Gosched()
@@ -33,11 +33,14 @@ func (w *Waiter) Wait(timeout time.Duration) (busy string) {
 			switch isKnown, isPossible := findAbsent(all); {
 			case busy != "":
 				rechecks = 0
-			case !isKnown && (!isPossible || rechecks == maxDoubts): // other tests may keep starting goroutines
-				return ""
-			default:
-				rechecks = min(rechecks+1, maxDoubts)
+			case isKnown:
+				rechecks = 0
 				yieldBriefly()
+			case isPossible && rechecks < maxDoubts: // other tests may keep starting goroutines
+				rechecks++
+				yieldBriefly()
+			default:
+				return ""
 			}
 			continue
 		}
