@@ -110,7 +110,7 @@ func TestRollingUpdateUnderChaos(t *testing.T) {
 	})
 }
 
-// TestRemoveReportsStoredWrites removes a pod that is cut off. Its shutdown succeeds, because it has persisted its writes.
+// TestRemoveReportsStoredWrites removes a pod that is cut off, and has persisted its writes.
 func TestRemoveReportsStoredWrites(t *testing.T) {
 	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, newGateway)
