@@ -4,7 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270108193711-57f37e5adaf5
+	github.com/grapevine-go/grapevine v0.0.0-20270108202110-d0e07c4736c6
 	github.com/prometheus/client_golang v1.25.0
 )
 
