@@ -193,11 +193,7 @@ func (n *Node) run(ctx context.Context) {
 	running, cancel := context.WithCancel(ctx)
 	result := make(chan error, 1)
 	hook.Of(n.Gossip).ExpectRun()
-	go func() {
-		defer close(result)
-		result <- n.Gossip.Run(running)
-	}()
-	n.stopGossip = func() error {
+	n.stopGossip = func() error { // set first, because a plugin may call Close as soon as the node runs
 		cancel()
 		err, hasReturned := <-result
 		if !hasReturned {
@@ -206,6 +202,10 @@ func (n *Node) run(ctx context.Context) {
 		}
 		return err
 	}
+	go func() {
+		defer close(result)
+		result <- n.Gossip.Run(running)
+	}()
 }
 
 // storePoll is how often waitJoined checks whether the node's first write to its store has finished.
