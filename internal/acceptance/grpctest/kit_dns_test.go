@@ -67,7 +67,8 @@ func TestNewClientInASimulation(t *testing.T) {
 		}
 		t.Cleanup(func() { server.Close() })
 		return &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) {
-			return net.DialUDP("udp", nil, server.LocalAddr().(*net.UDPAddr))
+			conn, err := net.DialUDP("udp", nil, server.LocalAddr().(*net.UDPAddr))
+			return patientConn{conn}, err
 		}}
 	}
 	simulated := func(*testing.T) *net.Resolver { return gossiptest.HostResolver() }
@@ -103,3 +104,8 @@ func TestNewClientInASimulation(t *testing.T) {
 		})
 	}
 }
+
+// A patientConn never times out. On a busy machine, the lookup would otherwise fail before the kit has reported the hang.
+type patientConn struct{ *net.UDPConn }
+
+func (patientConn) SetDeadline(time.Time) error { return nil }
