@@ -61,8 +61,8 @@ func (c *Cluster[A]) willStart(i int) bool {
 //   - it crashed while it was stopping;
 //   - the application's Run method returned an error, which is wrapped;
 //   - Run returned before the host's node had stopped, so that the end of the process killed the node;
-//   - its node stopped with writes that no other node has confirmed. The error then wraps [gossip.ErrTooFewPeers]. Unlike Shutdown,
-//     Remove reports even writes that the node has persisted, and those of the last running node, because the host does not return.
+//   - its node stopped with writes that no other node has confirmed. The error then wraps [gossip.ErrTooFewPeers]. Remove
+//     reports even writes that the node has persisted, and those of the last running node, because the host does not return.
 func (c *Cluster[A]) Remove(i int) error {
 	s, sl := c.sim, c.slot(i)
 	name := simhost.Name(sl.index)

@@ -157,14 +157,14 @@ func TestBootstrap(t *testing.T) {
 	a.want("ready", "check", "--safe", "--wait=1m")
 }
 
-// TestUnconfirmedShutdown stops a node that has never reached its seed. It must fail unless it persists its writes.
+// TestUnconfirmedShutdown stops a node that has never reached its seed. It must fail even if it persists its writes, because
+// the cluster does not have them.
 func TestUnconfirmedShutdown(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		how      string
 		hasStore bool
-		status   int
-	}{{"leave", false, 1}, {"SIGTERM", false, 1}, {"leave", true, 0}, {"SIGTERM", true, 0}} {
+	}{{"leave", false}, {"SIGTERM", false}, {"leave", true}, {"SIGTERM", true}} {
 		args := []string{"--cluster=test", "--name=a", "--listen=" + hosts[0] + ":0", "--seeds=" + hosts[1] + ":" + freePort(t)}
 		if c.hasStore {
 			args = append(args, "--store="+t.TempDir())
@@ -174,12 +174,12 @@ func TestUnconfirmedShutdown(t *testing.T) {
 		p.want("", "put", "color", "red")
 		if c.how == "SIGTERM" {
 			p.cmd.Process.Signal(syscall.SIGTERM)
-		} else if out, code := p.run("leave"); code != c.status {
+		} else if out, code := p.run("leave"); code != 1 {
 			t.Errorf("%+v: the command exits with status %d, %q", c, code, out)
 		}
 		p.cmd.Wait()
 		isReported := strings.Contains(p.logs.text.String(), "gossipd: no member has confirmed this node's last writes")
-		if code := p.cmd.ProcessState.ExitCode(); code != c.status || isReported != (c.status == 1) {
+		if code := p.cmd.ProcessState.ExitCode(); code != 1 || !isReported {
 			t.Errorf("%+v: the daemon exits with status %d, and reports a loss: %t", c, code, isReported)
 		}
 	}

@@ -238,13 +238,6 @@ func (c *Core) HasLastCopies() bool {
 	return !h.isSafe && d.answersForAny(h, func(string) bool { return false })
 }
 
-// LeavesWritesBehind reports whether the node has left a cluster that goes on without it, and has last copies (rule H6). Even
-// if they are stored, the cluster gets them only if the node returns.
-func (c *Core) LeavesWritesBehind() bool {
-	h := c.departure.ended
-	return h != nil && !h.stays && h.missesMembers && c.HasLastCopies()
-}
-
 // answersForAny reports whether the node answers for a write whose key does not satisfy isStored.
 func (d *departure) answersForAny(h *handover, isStored func(key string) bool) bool {
 	return d.holdsAny(func(rec *Record) bool {

@@ -72,6 +72,38 @@ func TestStoredWriteOfNodeThatIsCutOff(t *testing.T) {
 	}
 }
 
+// TestShutdownWithoutLivingMembers covers nodes that are cut off, but have reason to take themselves for the last one.
+func TestShutdownWithoutLivingMembers(t *testing.T) {
+	for name, prepare := range map[string]func(*gossiptest.Sim, *gossiptest.Cluster[stoppingPod]){
+		"restarted": func(s *gossiptest.Sim, c *gossiptest.Cluster[stoppingPod]) {
+			c.Partition(0)
+			storeKey(s, c, 0)
+			c.Crash(0)
+			c.Start(0)
+			s.RunFor(3 * time.Minute)
+		},
+		"its only peer has left": func(s *gossiptest.Sim, c *gossiptest.Cluster[stoppingPod]) {
+			c.Partition(0, 1)
+			s.RunFor(time.Minute)
+			storeKey(s, c, 1)
+			if err := c.Stop(1); err != nil { // host 0 has taken the write over
+				s.Fatal(err)
+			}
+			s.RunFor(5 * time.Second)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+				c := startStoppingPods(s, (*grapevine.Node).Shutdown)
+				prepare(s, c)
+				if err := c.Stop(0); !errors.Is(err, gossip.ErrTooFewPeers) {
+					s.Errorf("Shutdown = %v, want ErrTooFewPeers", err)
+				}
+			})
+		})
+	}
+}
+
 // TestRemoveReportsWhatCloseDoesNot removes a host that stops with Close, which is quiet about a stored write.
 func TestRemoveReportsWhatCloseDoesNot(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {

@@ -112,8 +112,8 @@ func runCommand(address *string, version string) *cobra.Command {
 On either signal, the node reports that it is draining, hands its writes to a member that stays, and leaves
 the cluster. Other nodes list it as "left" until it runs again, so use the same signal to restart a node or to
 remove it. A second signal kills the process immediately. SIGHUP also stops the node, but with exit status 129,
-so that systemd restarts it with the current configuration. If no member has confirmed the node's last writes, and it
-does not persist them, the exit status is 1.
+so that systemd restarts it with the current configuration. If no member has confirmed the node's last writes, the
+exit status is 1.
 
 Settings can also come from a config file: "cluster: demo" is equivalent to --cluster demo. Flags override the
 file. Relative paths are resolved against the working directory.
