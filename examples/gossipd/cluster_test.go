@@ -49,6 +49,7 @@ func TestThreeNodeCluster(t *testing.T) {
 		t.Errorf("check of a killed process: exit status %d, %q, want 1", code, out)
 	}
 
+	events("failed c") // until then, c may be running without the last node's writes
 	for _, p := range []*process{a, b} {
 		if code := p.stop(syscall.SIGTERM); code != 0 {
 			t.Errorf("exit status of %s after SIGTERM is %d, want 0", p.name, code)

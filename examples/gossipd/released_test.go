@@ -29,8 +29,9 @@ const goldenFile = "testdata/released.golden"
 
 // withdrawnFacts has, for each step, the facts of the released gossipd whose removal the changelog lists. The golden file omits them.
 var withdrawnFacts = map[string][]string{
-	"a: GET /metrics":       {"metric grapevine_infos_outdated_total counter"},
-	"alone: gossipd export": {"json $0 is an object", "json $0.infos = 0"},
+	"a: GET /metrics":           {"metric grapevine_infos_outdated_total counter"},
+	"alone: gossipd export":     {"json $0 is an object", "json $0.infos = 0"},
+	"alone: ends after SIGTERM": {"exit 0"},
 }
 
 // TestReleased pins what scripts rely on in the release that docs/upgrading.md promises to support: exit codes, HTTP status
@@ -69,14 +70,13 @@ func TestReleased(t *testing.T) {
 	r.command(a, "", "unbar b")
 	r.command(a, "", "unbar b")
 
-	// This node never catches up, because its only seed accepts connections and does not answer. Its store keeps its write
-	// from being reported as lost.
+	// This node never catches up, because its only seed accepts connections and does not answer.
 	silent, err := net.Listen("tcp", hosts[2]+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	alone := r.start("alone", "--listen="+hosts[2]+":0", "--seeds="+silent.Addr().String(), "--store="+t.TempDir())
+	alone := r.start("alone", "--listen="+hosts[2]+":0", "--seeds="+silent.Addr().String())
 	for _, args := range []string{"check", "check --json", "export", "delete color", "delete --all", "put color red"} {
 		r.command(alone, "", args)
 	}
