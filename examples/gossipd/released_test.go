@@ -348,7 +348,7 @@ func (r *recorder) compare(golden map[string][]string) {
 		}
 	}
 	for _, step := range r.steps {
-		if len(golden[step]) == 0 {
+		if len(golden[step])+len(withdrawnFacts[step]) == 0 {
 			r.t.Errorf("%s lacks the step %q: record it with -released and -update", goldenFile, step)
 		}
 	}
