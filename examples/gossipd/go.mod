@@ -5,7 +5,7 @@ go 1.27.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270108214831-0344a466402e
+	github.com/grapevine-go/grapevine v0.0.0-20270108215131-1d19d1fc4149
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270108101558-9d21846b4997
 	github.com/miekg/dns v1.1.76
 	github.com/prometheus/client_golang v1.25.0

@@ -4,7 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270108214831-0344a466402e
+	github.com/grapevine-go/grapevine v0.0.0-20270108215131-1d19d1fc4149
 	github.com/quic-go/quic-go v0.67.0
 )
 
