@@ -1,8 +1,8 @@
 # The latest release, with which this tree must be compatible. Each earlier release is covered only by the stores that it has
 # written; see internal/acceptance/frozentest. lib.sh sources this file.
 
-release=13
-release_commit=5d2ec4d3bfb836a454de51ffb979792528bb198f
+release=14
+release_commit=fde4714c1a0edbef1ca25ef875576f3187373ab0
 
 # extract_release puts the files of the release into the new directory $1.
 extract_release() {

@@ -18,8 +18,8 @@ import (
 
 var freezeFile = flag.String("freeze", "", "keep the database that TestFreeze writes in this new `file`")
 
-// TestFrozenDatabases opens the databases of the first and the latest release that had this package. Those in between had the same
-// layout. The files in testdata/frozen must never change.
+// TestFrozenDatabases opens the databases that releases have written. Releases 3 to 12 have none, because their layout
+// was that of releases 2 and 13. The files in testdata/frozen must never change.
 func TestFrozenDatabases(t *testing.T) {
 	dir := t.TempDir()
 	check(t, os.CopyFS(dir, os.DirFS("testdata/frozen")))
@@ -37,7 +37,7 @@ func TestFrozenDatabases(t *testing.T) {
 
 // TestFreeze writes a database with the current code. To freeze that of a new release, run it on the release's commit:
 //
-//	go test -run=TestFreeze -freeze=testdata/frozen/release-14.db
+//	go test -run=TestFreeze -freeze=testdata/frozen/release-15.db
 func TestFreeze(t *testing.T) {
 	s, err := Open(cmp.Or(*freezeFile, filepath.Join(t.TempDir(), "current.db")))
 	check(t, err)

@@ -27,7 +27,7 @@ func TestMixedClients(t *testing.T) {
 
 // useClients starts the executable daemon, and uses it through the executable cli and the clients in dir.
 func useClients(t *testing.T, daemon, cli, dir string) {
-	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--strict", "--rate-limits=api=2/10h",
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--rate-limits=api=2/10h",
 		"--restart-delay=3s")
 	a.binary = daemon
 	a.start()

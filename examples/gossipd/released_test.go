@@ -28,11 +28,7 @@ var (
 const goldenFile = "testdata/released.golden"
 
 // withdrawnFacts has, for each step, the facts of the released gossipd whose removal the changelog lists. The golden file omits them.
-var withdrawnFacts = map[string][]string{
-	"a: GET /metrics":           {"metric grapevine_infos_outdated_total counter"},
-	"alone: gossipd export":     {"json $0 is an object", "json $0.infos = 0"},
-	"alone: ends after SIGTERM": {"exit 0"},
-}
+var withdrawnFacts = map[string][]string{}
 
 // TestReleased pins what scripts rely on in the release that docs/upgrading.md promises to support: exit codes, HTTP status
 // codes, media types, JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists those

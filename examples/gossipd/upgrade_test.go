@@ -20,20 +20,18 @@ func TestUpgradeFromRelease(t *testing.T) {
 	addrs, keys := freeAddrs(t), write(t, t.TempDir(), "shared.key", testKey)
 	var nodes []*process
 	for i, name := range []string{"a", "b", "c"} {
-		p := newProcess(t, name, "--strict", "--notify-safe", "--cluster=test", "--name="+name, "--listen="+addrs[i],
-			"--seeds="+strings.Join(addrs, ","), "--shared-keys="+keys, "--store="+t.TempDir(), "--keep=config:")
+		p := newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+addrs[i],
+			"--seeds="+strings.Join(addrs, ","), "--shared-keys="+keys, "--store="+t.TempDir())
 		p.binary = *releasedBinary
 		nodes = append(nodes, p)
 	}
-	formCluster(t, nodes, "gossipd", "check", "--safe")
+	formCluster(t, nodes, "gossipd", "check")
 
 	written := []string{"color"}
 	writeEverywhere := func() {
 		for _, p := range nodes {
-			for _, prefix := range []string{"config:", "other:"} { // the release persists only the first kind
-				written = append(written, fmt.Sprint(prefix, len(written)))
-				p.want("", "put", written[len(written)-1], "v")
-			}
+			written = append(written, fmt.Sprint("config:", len(written)))
+			p.want("", "put", written[len(written)-1], "v")
 		}
 	}
 	stop := func(p *process) {
@@ -46,9 +44,9 @@ func TestUpgradeFromRelease(t *testing.T) {
 	for _, p := range nodes {
 		writeEverywhere()
 		stop(p)
-		p.binary, p.args = "", slices.DeleteFunc(p.args, func(arg string) bool { return arg == "--keep=config:" })
+		p.binary = ""
 		p.start()
-		p.want("ready", "check", "--safe", "--wait=1m")
+		p.want("ready", "check", "--wait=1m")
 	}
 	writeEverywhere()
 

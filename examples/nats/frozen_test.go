@@ -48,7 +48,7 @@ func TestFrozenHashes(t *testing.T) {
 
 // TestFreeze writes a hash with the current code. To freeze that of a new release, run it on the release's commit:
 //
-//	go test -run=TestFreeze -freeze=testdata/frozen/release-14.json
+//	go test -run=TestFreeze -freeze=testdata/frozen/release-15.json
 func TestFreeze(t *testing.T) {
 	needRedis(t)
 	client := startRedis(t, t.TempDir()).connect(t)

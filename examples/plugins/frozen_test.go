@@ -41,7 +41,7 @@ func TestFrozenTables(t *testing.T) {
 
 // TestFreeze writes the tables with the current code. To freeze those of a new release, run it on the release's commit:
 //
-//	go test -run=TestFreeze -freeze=testdata/frozen/release-14.sql
+//	go test -run=TestFreeze -freeze=testdata/frozen/release-15.sql
 func TestFreeze(t *testing.T) {
 	s := startServer(t, kindPostgres)
 	store := openStore(t, s.addr, "shop/node-1")

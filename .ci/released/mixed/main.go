@@ -90,7 +90,6 @@ func run(releasedDir, currentDir string, opts *options) error {
 		"bulk":                               with("node", (*cluster).bulk),
 		"query":                              with("node", (*cluster).query),
 		"dial-only":                          with("node", (*cluster).dialOnly),
-		"reserved keys":                      with("node", (*cluster).deleteMembers),
 		"revisions":                          with("node", (*cluster).awaitRevisions),
 		"repair":                             with("node", (*cluster).repair),
 		"relayed announcements":              with("node", (*cluster).announce),
@@ -112,7 +111,7 @@ func run(releasedDir, currentDir string, opts *options) error {
 	if !opts.short {
 		deploys["presence during deploys"] = with("presence", (*cluster).compareDeploys)
 		deploys["rooms"] = with("rooms", (*cluster).upgradeRooms)
-		scenarios["long absence"] = with("node", (*cluster).outlastRelease)
+		scenarios["long absence"] = with("node", (*cluster).outlastAbsence)
 		scenarios["rate limit"] = with("limiter", (*cluster).shareLimit)
 		scenarios["rate limit of many tenants"] = with("limiter", (*cluster).shareManyTenants)
 		for dialer, holderDials := range map[string]bool{"peer": false, "holder": true} {

@@ -8,7 +8,7 @@ import (
 
 const (
 	tombstoneTTL = 2 * time.Second
-	aged         = tombstoneTTL + 2*time.Second // age at which a tombstone no longer blocks a versioned write of the release
+	aged         = tombstoneTTL + 2*time.Second // age at which a tombstone no longer blocks a repair
 	tombstones   = 200
 )
 
@@ -36,7 +36,7 @@ func (c *cluster) fill(id, deleter int, round string) error {
 // supply entries that the store loses.
 //
 // The store holds values with and without a TTL, one new tombstone (deletion marker), and many tombstones older
-// than tombstoneTTL. One of those keys has been written again, with a timestamp from before its deletion. That value must
+// than tombstoneTTL. One of those keys has been repaired, with a timestamp from before its deletion. That value must
 // not lose to the tombstone, which is still in the store.
 func (c *cluster) reopen(released, current string, step func(string, ...any)) error {
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
@@ -115,10 +115,10 @@ func (c *cluster) widen(released, current string, step func(string, ...any)) err
 	return c.stopAll()
 }
 
-// outlastRelease deletes keys while a node of the release is down, so that their tombstones are exposed. Another node of the release
-// garbage-collects those after 30 times tombstoneTTL. The current node keeps them without sending them again and again, and
-// the keys are deleted on all three when the absent node returns with them.
-func (c *cluster) outlastRelease(released, current string, step func(string, ...any)) error {
+// outlastAbsence deletes keys while a node of the release is down, so that their tombstones are exposed. The two other nodes, one
+// of each build, keep those without sending them again and again. The current node then stops, so that the release alone must
+// delete the keys on the absent node when that returns with them.
+func (c *cluster) outlastAbsence(released, current string, step func(string, ...any)) error {
 	const deleter, absent = 2, 3
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}
 	if err := errors.Join(c.start(1, released), c.start(deleter, current), c.start(absent, released)); err != nil {
@@ -142,15 +142,19 @@ func (c *cluster) outlastRelease(released, current string, step func(string, ...
 		return err
 	}
 
-	time.Sleep(30*tombstoneTTL + aged)
+	time.Sleep(30*tombstoneTTL + aged) // no age ends a tombstone
 	if err := c.awaitSilence(step); err != nil {
 		return err
 	}
 	// The new entry shows when the node has caught up.
-	if err := errors.Join(c.put(deleter, "app:later", "v"), c.start(absent, released), c.agree()); err != nil {
+	if err := errors.Join(c.put(deleter, "app:later", "v"), c.agree(), c.stop(deleter, false)); err != nil {
+		return err
+	}
+	delete(c.nodes, deleter)
+	if err := errors.Join(c.start(absent, released), c.agree()); err != nil {
 		return fmt.Errorf("after the node has returned: %w", err)
 	}
-	return inOrder(func() error { return c.awaitSilence(step) }, c.agree, c.stopAll)
+	return inOrder(func() error { return c.start(deleter, current) }, func() error { return c.awaitSilence(step) }, c.agree, c.stopAll)
 }
 
 // idle checks that a cluster of one node of the release and two current nodes stops exchanging data once its

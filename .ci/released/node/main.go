@@ -157,7 +157,7 @@ func repair(g *gossip.Gossip, key, value string) {
 //
 //	write key value    with a TTL of an hour
 //	set key value      without a TTL
-//	import key value   without a TTL, as a version from 2020
+//	import key value   without a TTL, as a version from 2020 that overrides an aged tombstone
 //	spoil key value    with a version in the future
 //	repair key value   with WriteOptions.Repair; prints "answer ok" or "answer <error>"
 //	delete key
@@ -186,7 +186,7 @@ func write(g *gossip.Gossip, dials *gate) error {
 		case len(f) == 3 && f[0] == "set":
 			err = g.AddInfo(f[1], []byte(f[2]), 0)
 		case len(f) == 3 && f[0] == "import":
-			err = g.Put(ctx, f[1], []byte(f[2]), past)
+			err = g.Put(ctx, f[1], []byte(f[2]), &gossip.WriteOptions{Version: past.Version, Repair: true})
 		case len(f) == 3 && f[0] == "spoil":
 			err = g.Put(ctx, f[1], []byte(f[2]), &gossip.WriteOptions{Version: time.Now().AddDate(50, 0, 0), NoWait: true})
 		case len(f) == 3 && f[0] == "repair":

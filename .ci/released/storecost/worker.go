@@ -59,14 +59,9 @@ func (s *meteredStore) Delete(ctx context.Context, key string) error {
 	return s.Store.Delete(ctx, key)
 }
 
-// A lister is a store of the current code. The release's stores have no List, and its nodes never call it.
-type lister interface {
-	List(ctx context.Context, prefix string) ([]string, error)
-}
-
 func (s *meteredStore) List(ctx context.Context, prefix string) ([]string, error) {
 	s.lists.Add(1)
-	return s.Store.(lister).List(ctx, prefix)
+	return s.Store.List(ctx, prefix)
 }
 
 // A worker is a node that has a peer only between the operations "join" and "leave".

@@ -22,6 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -55,6 +56,7 @@ func freeze(t *testing.T, dir string) {
 	defer files.Close()
 	w := &writer{T: t, net: gossiptest.NewNetwork(clock.System(), nil), store: &recorder{Store: files, dir: live}}
 	w.state.Entries = map[string]entry{}
+	w.state.Writers = map[string]run{}
 	w.state.Counters = map[string]uint64{}
 	w.state.Topics = map[string]topic{}
 	w.state.Values = map[string]string{"settings": "plain key", "Own/Key ü": "hashed key", "empty": ""}
@@ -67,16 +69,18 @@ func freeze(t *testing.T, dir string) {
 	w.put(g, "app:replaced", "old", nil)
 	w.count(g, "hits:all", 5)
 	w.settle(g)
-	stop()
+	check(t, stop())
 
 	seeds := []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "seed"))}
 	_, stopSeed := w.start(gossip.Config{Name: "seed", NodeID: 2})
-	defer stopSeed()
+	defer func() { check(t, stopSeed()) }()
 	g, stop = w.start(gossip.Config{Name: "frozen", Store: w.store, KeepInfos: keptPrefixes, KeepNodeID: true, Resolvers: seeds})
 	w.age(g)
 	peer, stopPeer := w.start(gossip.Config{Name: "peer", NodeID: 3, Resolvers: seeds})
-	defer stopPeer()
+	defer func() { check(t, stopPeer()) }()
 	time.Sleep(time.Minute) // lets the node link to the peer, and store its address
+	w.loseMember(g, seeds)
+	w.bar(g)
 	w.writeEntries(g, peer)
 	w.count(g, "hits:all", 20)
 	w.count(peer, "hits:all", 300)
@@ -91,7 +95,7 @@ func freeze(t *testing.T, dir string) {
 	check(t, copyOpenStore(killed, live))
 	w.store.begin()
 	later := w.compact(g)
-	stop()
+	check(t, stop())
 	later.Calls = w.store.calls
 	later.Crashes = append(later.Crashes, crash{During: "stop", Time: time.Now().UTC(), Calls: len(later.Calls), Stored: len(later.Writes)})
 
@@ -102,13 +106,13 @@ func freeze(t *testing.T, dir string) {
 }
 
 // start runs a node whose address is its name, and waits until it has caught up.
-func (w *writer) start(cfg gossip.Config) (g *gossip.Gossip, stop func()) {
+func (w *writer) start(cfg gossip.Config) (g *gossip.Gossip, stop func() error) {
 	cfg.ClusterID, cfg.Transport = cluster, w.net.Listen(cfg.Name)
 	g, err := gossip.New(cfg)
 	check(w.T, err)
-	end := g.Start(w.Context())
+	stop = g.Start(w.Context())
 	check(w.T, g.WaitCaughtUp(w.Context()))
-	return g, func() { check(w.T, end()) }
+	return g, stop
 }
 
 // settle waits until g has received and stored all writes.
@@ -127,6 +131,7 @@ func (w *writer) put(g *gossip.Gossip, key, value string, opts *gossip.WriteOpti
 		e.Expires = time.Now().Add(opts.TTL).UTC()
 	}
 	w.state.Entries[key] = e
+	w.state.Writers[key] = run{NodeID: g.GetNodeID(), Incarnation: g.Status().Incarnation}
 }
 
 // putAndDelete deletes a key after g has stored a value for it.
@@ -147,6 +152,34 @@ func (w *writer) age(g *gossip.Gossip) {
 	w.put(g, "app:restored", "from a backup", &gossip.WriteOptions{Version: time.Date(2021, 1, 1, 0, 0, 0, 0, time.UTC), Repair: true})
 }
 
+// loseMember lets a member join with an entry that it has restored from its store, so that the entry has another writer than origin. The
+// member then crashes for good, which exposes the tombstone of a key that it holds.
+func (w *writer) loseMember(g *gossip.Gossip, seeds []resolver.Resolver) {
+	cfg := gossip.Config{Name: "absent", NodeID: 4, Store: new(storage.Memory), KeepInfos: keptPrefixes}
+	member, stop := w.start(cfg)
+	w.put(member, "app:restored-by-peer", "written in an earlier run", &gossip.WriteOptions{Stored: true})
+	check(w.T, stop())
+
+	cfg.Resolvers = seeds
+	member, stop = w.start(cfg)
+	const key = "app:deleted-in-absence"
+	check(w.T, g.Put(w.Context(), key, []byte("deleted"), nil))
+	w.settle(member)
+	w.net.Crash(transport.MakeAddr("mem", cfg.Name))
+	_ = stop() // reports the crash
+	time.Sleep(time.Minute)
+	check(w.T, g.Delete(w.Context(), key, nil))
+	w.state.Deleted = append(w.state.Deleted, key)
+	w.state.Exposed = []string{key}
+}
+
+func (w *writer) bar(g *gossip.Gossip) {
+	w.state.Barred = map[gossip.NodeID]string{66: "stolen"}
+	for id, why := range w.state.Barred {
+		check(w.T, g.Bar(id, why))
+	}
+}
+
 func (w *writer) writeEntries(g, peer *gossip.Gossip) {
 	w.put(g, "app:replaced", "new", nil)
 	w.put(g, "app:empty", "", nil)
@@ -159,9 +192,10 @@ func (w *writer) writeEntries(g, peer *gossip.Gossip) {
 	w.settle(g)
 	w.put(g, "app:expired", "has expired", &gossip.WriteOptions{TTL: 10 * time.Second})
 	delete(w.state.Entries, "app:expired")
+	delete(w.state.Writers, "app:expired")
 	w.putAndDelete(g, g, "app:deleted")
 	w.putAndDelete(g, peer, "app:deleted-by-peer")
-	w.state.Deleted = []string{"app:deleted", "app:deleted-by-peer"}
+	w.state.Deleted = append(w.state.Deleted, "app:deleted", "app:deleted-by-peer")
 	w.putAndDelete(g, g, "app:written-again")
 	w.put(g, "app:written-again", "after its deletion", nil)
 }
@@ -199,7 +233,7 @@ func (w *writer) publish(g *gossip.Gossip, name string) {
 // describe completes the state, and checks that the running node has the entries that the program has written.
 func (w *writer) describe(g *gossip.Gossip) {
 	w.state.Time, w.state.Incarnation = time.Now().UTC(), g.Status().Incarnation
-	w.state.NodeID, w.state.Members = g.GetNodeID(), []gossip.NodeID{2, 3}
+	w.state.NodeID, w.state.Members = g.GetNodeID(), []gossip.NodeID{2, 3, 4}
 	w.state.Peer = "peer"
 	w.state.Seed = "seed"
 	w.noteRevisions(g)

@@ -24,14 +24,16 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 const (
-	latestRelease = 13
+	latestRelease = 14
 
 	// downtime is long enough for the shortest TTL to end, and short enough for the events to be retained.
 	downtime = 5 * time.Minute
@@ -251,6 +253,12 @@ func (m *image) wantAll(ctx context.Context, g *gossip.Gossip) {
 	m.wantIdentity(ctx, g)
 	m.wantEntries(ctx, g)
 	m.wantTombstones(ctx, g)
+	m.wantMarks(g)
+	for id, want := range m.want.Barred {
+		if got, err := g.GetInfo(gossip.MakeKey(gossip.KeyBarredPrefix, fmt.Sprint(id))); err != nil || string(got) != want {
+			m.t.Errorf("the ban of node %d is %q, %v, want %q", id, got, err, want)
+		}
+	}
 	for key, revision := range m.want.Revisions {
 		if err := g.WaitRevision(ctx, key, revision); err != nil {
 			m.t.Errorf("the saved revision of %s: %v", key, err)
@@ -330,6 +338,36 @@ func (m *image) wantTombstones(ctx context.Context, g *gossip.Gossip) {
 	for _, key := range m.want.Collected {
 		if _, err := g.Revision(ctx, key); !errors.Is(err, gossip.ErrNotFound) {
 			m.t.Errorf("the garbage-collected tombstone of %s has returned (error: %v)", key, err)
+		}
+	}
+}
+
+// wantMarks checks the fields of the records that a node shows only to its peers and clients.
+func (m *image) wantMarks(g *gossip.Gossip) {
+	if m.want.Writers == nil {
+		return
+	}
+	records := map[string]*gossippb.Info{}
+	for client := nodetest.NewCaller(9, 1); ; {
+		request := client.Request()
+		request.ClusterId = cluster
+		if client.Call(m.t, g, request) == 0 {
+			break
+		}
+		maps.Copy(records, client.Last.GetDelta())
+	}
+	for _, key := range m.want.Exposed {
+		if !records[key].GetExposed() {
+			m.t.Errorf("the record of %s is %v, want an exposed tombstone", key, records[key])
+		}
+	}
+	for key, want := range m.want.Writers {
+		if _, err := g.GetInfo(key); err != nil { // wantEntries checks which entries have expired
+			continue
+		}
+		got := run{NodeID: gossip.NodeID(records[key].GetAuthorId()), Incarnation: records[key].GetAuthorIncarnation()}
+		if got != want {
+			m.t.Errorf("the writer of %s is %+v, want %+v", key, got, want)
 		}
 	}
 }

@@ -20,18 +20,21 @@ var keptPrefixes = []string{appPrefix, "hits:", "~event:"}
 type state struct {
 	Time        time.Time // when the node was killed
 	Incarnation uint64
-	NodeID      gossip.NodeID     `json:",omitempty"` // the ID that KeepNodeID has generated
-	Peer        string            `json:",omitempty"` // the address of a peer that is not a seed
-	Seed        string            `json:",omitempty"` // the address of the only seed, if the store has its hash
-	Members     []gossip.NodeID   `json:",omitempty"` // the other members
-	Values      map[string]string `json:",omitempty"` // what the application has put into the Store itself
-	Entries     map[string]entry  `json:",omitempty"` // all live entries under appPrefix
-	Deleted     []string          `json:",omitempty"` // the keys whose tombstones block even a repair
-	Retained    []string          `json:",omitempty"` // the keys with older tombstones
-	Collected   []string          `json:",omitempty"` // the keys whose tombstones the node had garbage-collected
-	Revisions   map[string]string `json:",omitempty"` // by key
-	Counters    map[string]uint64 `json:",omitempty"`
-	Topics      map[string]topic  `json:",omitempty"`
+	NodeID      gossip.NodeID            `json:",omitempty"` // the ID that KeepNodeID has generated
+	Peer        string                   `json:",omitempty"` // the address of a peer that is not a seed
+	Seed        string                   `json:",omitempty"` // the address of the only seed, if the store has its hash
+	Members     []gossip.NodeID          `json:",omitempty"` // the other members
+	Values      map[string]string        `json:",omitempty"` // what the application has put into the Store itself
+	Entries     map[string]entry         `json:",omitempty"` // all live entries under appPrefix
+	Deleted     []string                 `json:",omitempty"` // the keys whose tombstones block even a repair
+	Retained    []string                 `json:",omitempty"` // the keys with older tombstones
+	Collected   []string                 `json:",omitempty"` // the keys whose tombstones the node had garbage-collected
+	Exposed     []string                 `json:",omitempty"` // the keys among Deleted that were live when a member with a store crashed
+	Writers     map[string]run           `json:",omitempty"` // the runs that have written Entries, by key
+	Barred      map[gossip.NodeID]string `json:",omitempty"` // the reasons of the bans
+	Revisions   map[string]string        `json:",omitempty"` // by key
+	Counters    map[string]uint64        `json:",omitempty"`
+	Topics      map[string]topic         `json:",omitempty"`
 
 	// Spoiled lists the keys that the release itself reads wrongly between a merge and the next rewrite. The merge of release 3 keeps
 	// a garbage-collected tombstone, and drops the older value that has replaced it.
@@ -42,6 +45,12 @@ type entry struct {
 	Value   []byte
 	Stamp   time.Time
 	Expires time.Time `json:",omitzero"`
+}
+
+// A run is the time from one start of a node to its end.
+type run struct {
+	NodeID      gossip.NodeID
+	Incarnation uint64
 }
 
 type topic struct {

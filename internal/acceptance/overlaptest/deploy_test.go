@@ -20,10 +20,8 @@ func (w *world) deploy(oldSettings settings, size int) (old, next *process) {
 	old = w.start("old", oldSettings)
 	old.load("before", 30, size)
 	next = w.start("new", oldSettings.of(current))
-	old.fillBeside("old", 12, 100)
-	if err := old.commit(change{key: "before0"}, time.Minute); old.release == current {
-		w.must(err)
-	}
+	old.fill("old", 12, 100)
+	w.must(old.erase("before0"))
 	return old, next
 }
 
@@ -48,9 +46,11 @@ func endings() map[string]func(*process) {
 
 // TestBothStore checks that neither process of a deploy waits for the other or reports a problem, and that each shows the other's
 // writes once it has written itself.
-func TestBothStore(t *testing.T) {
+func TestBothStore(t *testing.T) { withEachPredecessor(t, testBothStore) }
+
+func testBothStore(t *testing.T, s settings) {
 	aimed(t, func(w *world) {
-		old, next := w.deploy(pod(), 100)
+		old, next := w.deploy(s, 100)
 		for range 150 {
 			for _, p := range []*process{old, next} {
 				w.must(p.storeNew(time.Second))
@@ -141,9 +141,7 @@ func TestIdlePredecessor(t *testing.T) {
 			old.load("before", 30, 100)
 			next := w.start("new", pod())
 			time.Sleep(5 * time.Second)
-			if err := old.shutdown(); s.release == current {
-				w.must(err)
-			}
+			w.must(old.shutdown())
 			time.Sleep(20 * time.Minute)
 			w.must(next.storeNew(time.Second))
 			w.must(next.shutdown())
@@ -270,7 +268,7 @@ func TestOtherWakesAtEveryCall(t *testing.T) {
 						}))
 						time.Sleep(time.Minute)
 						next.inject(nil)
-						_ = old.shutdown() // the previous release fails, because the store has been closed to it
+						w.must(old.shutdown())
 						w.must(next.shutdown())
 						w.wantIntact(pod())
 					})

@@ -12,7 +12,6 @@
 // TestOverlaps plays random overlaps of the kinds that search_test.go lists, and checks these promises:
 //
 //   - No confirmed write is lost, and no confirmed deletion is undone, whether it was made before, during or after the overlap.
-//     The one exception is a write that the previous release confirms after the upgrade has begun.
 //   - A process stores again within two minutes of each fault, and the store then holds every entry that it shows.
 //   - The processes never all stop.
 //

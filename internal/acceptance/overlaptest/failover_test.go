@@ -142,7 +142,6 @@ func TestListThatReturnsNothing(t *testing.T) {
 }
 
 // TestListThatReturnsOnePage runs a node whose List omits all but the first keys. No entry may be missing once List has been corrected.
-// An upgrade is the first use of a store's List.
 func TestListThatReturnsOnePage(t *testing.T) {
 	withEachPredecessor(t, func(t *testing.T, s settings) {
 		aimed(t, func(w *world) {

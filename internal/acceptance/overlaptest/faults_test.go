@@ -129,13 +129,12 @@ func activities() []activity {
 }
 
 // begin makes the old process begin the activity with the given injector, and starts the new process once the target has been reached.
-// An earlier start would close the store to the previous release, which would then not get far. In an ordinary deploy, the new process
-// may also have started first.
+// For every second target, the new process has started first instead.
 func (a activity) begin(w *world, s settings, tg *target, inject injector) (old, next *process) {
 	w.t.Helper()
 	old = w.start("old", s)
 	old.load("before", 30, a.size)
-	if s.release == current && tg.number%2 == 0 {
+	if tg.number%2 == 0 {
 		next = w.start("new", pod())
 	}
 	old.fill("small", 12+a.appends, 100)

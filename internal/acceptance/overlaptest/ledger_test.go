@@ -12,20 +12,16 @@ import (
 
 // A ledger is the oracle. It knows only which writes were attempted, and which of them a call has confirmed as stored. The
 // writes of one key must not be concurrent, so the ledger needs no rule for conflicts. It is safe for concurrent use.
-//
-// Every confirmed write must survive, with one exception. An upgrade must stop the old process first, so a write is unsafe if the
-// previous release confirms it after the current code has begun to start.
 type ledger struct {
 	mu            sync.Mutex // guards the following fields
 	isOverlapping bool
-	isUpgrading   bool
 	confirmed     map[string]confirmation // holds a key only if its last write was confirmed
 }
 
 type confirmation struct {
 	change
-	at                      time.Time
-	isOverlapping, isUnsafe bool
+	at            time.Time
+	isOverlapping bool
 }
 
 func newLedger() *ledger { return &ledger{confirmed: make(map[string]confirmation)} }
@@ -37,13 +33,6 @@ func (l *ledger) setOverlapping(isOverlapping bool) {
 	l.isOverlapping = isOverlapping
 }
 
-// beginUpgrade makes the later confirmations of the previous release unsafe.
-func (l *ledger) beginUpgrade() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.isUpgrading = true
-}
-
 // attempt records that a write has begun. Until it is confirmed, its key may have any value.
 func (l *ledger) attempt(c change) {
 	l.mu.Lock()
@@ -51,11 +40,11 @@ func (l *ledger) attempt(c change) {
 	delete(l.confirmed, c.key)
 }
 
-// confirm records that a process of the given release has confirmed a write as stored.
-func (l *ledger) confirm(c change, by release) {
+// confirm records that a process has confirmed a write as stored.
+func (l *ledger) confirm(c change) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.confirmed[c.key] = confirmation{change: c, at: time.Now(), isOverlapping: l.isOverlapping, isUnsafe: l.isUpgrading && by == previous}
+	l.confirmed[c.key] = confirmation{change: c, at: time.Now(), isOverlapping: l.isOverlapping}
 }
 
 // forgetSince gives up the writes that were confirmed at or after t.
@@ -70,9 +59,7 @@ type audit struct {
 	lost   []string // entries that are missing, or have another value
 	undone []string // deletions whose key is present
 
-	overlapping int // the number of safe writes that were confirmed during an overlap
-	unsafe      int // the number of unsafe writes
-	unsafeLost  int // the number of those that are not in effect
+	overlapping int // the number of writes that were confirmed during an overlap
 }
 
 // audit compares the ledger with the entries of a node.
@@ -82,15 +69,11 @@ func (l *ledger) audit(have entries) audit {
 	var a audit
 	for _, key := range slices.Sorted(maps.Keys(l.confirmed)) {
 		want := l.confirmed[key]
-		if want.isUnsafe {
-			a.unsafe++
-		} else if want.isOverlapping {
+		if want.isOverlapping {
 			a.overlapping++
 		}
 		switch {
 		case have[key] == want.value:
-		case want.isUnsafe:
-			a.unsafeLost++
 		case want.isDeletion():
 			a.undone = append(a.undone, key)
 		default:
@@ -113,7 +96,7 @@ func wantNone(what string, keys []string) error {
 	return fmt.Errorf("%s = %d, want 0; the keys include %q", what, len(keys), keys[:min(len(keys), 4)])
 }
 
-// TestLedger checks that the oracle reports each kind of loss, and excuses only the writes that are unconfirmed or unsafe.
+// TestLedger checks that the oracle reports each kind of loss, and excuses only the writes that are unconfirmed.
 func TestLedger(t *testing.T) {
 	l := newLedger()
 	for _, c := range []change{
@@ -124,21 +107,17 @@ func TestLedger(t *testing.T) {
 		{key: "deleted"},
 		{key: "revived"},
 	} {
-		l.confirm(c, previous)
+		l.confirm(c)
 	}
 	l.attempt(change{key: "doubtful"})
 	l.setOverlapping(true)
-	l.beginUpgrade()
-	l.confirm(change{key: "overwritten", value: "v"}, current)
-	l.confirm(change{key: "unsafe", value: "v"}, previous)
+	l.confirm(change{key: "overwritten", value: "v"})
 
 	got := l.audit(entries{"kept": "v", "reverted": "old", "revived": "v"})
 	want := audit{
 		lost:        []string{"missing", "overwritten", "reverted"},
 		undone:      []string{"revived"},
 		overlapping: 1,
-		unsafe:      1,
-		unsafeLost:  1,
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("audit = %+v, want %+v", got, want)

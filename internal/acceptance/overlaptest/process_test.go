@@ -6,7 +6,6 @@ import (
 	"hash/fnv"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -56,7 +55,6 @@ func (s settings) with(i injector) settings {
 type process struct {
 	world    *world
 	addr     string
-	release  release
 	seed     uint64
 	net      *memnet.Network
 	endpoint transport.Addr
@@ -85,7 +83,6 @@ func (w *world) launch(addr string, s settings) *process {
 	p := &process{
 		world:    w,
 		addr:     addr,
-		release:  s.release,
 		seed:     w.seed<<8 + uint64(len(w.processes)) + 1,
 		net:      w.net,
 		started:  make(chan struct{}),
@@ -93,9 +90,6 @@ func (w *world) launch(addr string, s settings) *process {
 		injector: s.injector,
 	}
 	p.life, p.die = context.WithCancel(context.Background())
-	if s.release == current && slices.ContainsFunc(w.processes, func(p *process) bool { return p.release == previous }) {
-		w.ledger.beginUpgrade()
-	}
 	w.processes = append(w.processes, p)
 
 	cfg := nodeConfig{settings: s, seed: p.seed, store: connection{p}, clock: p.clock(s.skew), logger: p.logger()}

@@ -84,7 +84,7 @@ func (o *overlap) startFirst() *process {
 	first := o.startNext(s)
 	o.writeHistory(first)
 	if oneIn(o.r, 3) { // the history may also be that of an earlier process
-		_ = first.shutdown() // the previous release times out if this interrupts a merge on a slow store
+		o.must(first.shutdown())
 		first = o.startNext(s)
 	}
 	if o.kind.isNearlyFull {

@@ -34,7 +34,7 @@ func TestStartDuringCompaction(t *testing.T) {
 					next.inject(nil)
 					next.wantShown()
 
-					_ = old.shutdown() // the previous release fails, because the store has been closed to it
+					w.must(old.shutdown())
 					next.wantStoring()
 					next.compact()
 					w.must(next.shutdown())

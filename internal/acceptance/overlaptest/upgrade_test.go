@@ -1,17 +1,12 @@
 package overlaptest
 
 import (
-	"errors"
 	"fmt"
-	"maps"
-	"strings"
 	"testing"
 	"time"
-
-	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// This file has the upgrades of a store that the previous release has written, and the attempts to go back.
+// This file has the upgrades of a store that the previous release has written, and the way back.
 
 // upgradable returns after the previous release has stored entries of the given size, deleted one of them, and stopped.
 func (w *world) upgradable(count, size int) {
@@ -23,8 +18,9 @@ func (w *world) upgradable(count, size int) {
 	w.must(old.shutdown())
 }
 
-// TestRollbackIsRefused checks that the previous release never starts without the writes of the current one.
-func TestRollbackIsRefused(t *testing.T) {
+// TestRollback checks that the previous release starts with the writes of the current one, and adds to them. The two have the same
+// format, because their processes share a store during an upgrade.
+func TestRollback(t *testing.T) {
 	previous.need(t)
 	for _, origin := range []string{"upgraded", "created"} {
 		for _, runs := range []time.Duration{0, 24 * time.Hour} {
@@ -39,10 +35,9 @@ func TestRollbackIsRefused(t *testing.T) {
 						time.Sleep(runs)
 						end(next)
 
-						_, err := w.tryStart("rollback", pod().of(previous))
-						if err == nil || !strings.Contains(err.Error(), "format 2") {
-							w.t.Errorf("Start of the previous release = %v, want an error that names format 2", err)
-						}
+						back := w.start("rollback", pod().of(previous))
+						back.wantShown()
+						back.wantStoring()
 						w.wantIntact(pod())
 					})
 				})
@@ -51,25 +46,7 @@ func TestRollbackIsRefused(t *testing.T) {
 	}
 }
 
-// TestRunningPredecessorIsRefused checks that a process of the previous release confirms no write after an upgrade has started.
-func TestRunningPredecessorIsRefused(t *testing.T) {
-	previous.need(t)
-	aimed(t, func(w *world) {
-		old := w.start("old", pod().of(previous))
-		old.fill("before", 30, 100)
-		next := w.start("new", pod())
-		for range 20 {
-			if err := old.storeNew(time.Minute); err == nil {
-				w.t.Fatal("the previous release has confirmed a write after the upgrade")
-			}
-			next.wantStoring()
-			time.Sleep(time.Minute)
-		}
-		w.wantIntact(pod())
-	})
-}
-
-// TestCrashDuringUpgrade crashes the current code at each call from its first start until it has replaced the old layout.
+// TestCrashDuringUpgrade crashes the current code at each call from its first start until it has replaced the segments of the previous release.
 func TestCrashDuringUpgrade(t *testing.T) {
 	previous.need(t)
 	t.Parallel()
@@ -86,11 +63,7 @@ func TestCrashDuringUpgrade(t *testing.T) {
 					p.crash()
 				}
 				w.wantIntact(pod())
-
-				// The previous release may start only while it would miss nothing.
-				if have, err := w.tryRead(pod().of(previous)); err == nil {
-					w.must(w.ledger.audit(have).err())
-				}
+				w.wantIntact(pod().of(previous))
 				w.start("third", pod()).wantStoring()
 				w.wantIntact(pod())
 			})
@@ -119,8 +92,8 @@ func TestUpgradeOfNearlyFullStore(t *testing.T) {
 	}
 }
 
-// TestPredecessorRewritesDuringClosing delays each call of the first start, while the previous release rewrites the store.
-func TestPredecessorRewritesDuringClosing(t *testing.T) {
+// TestPredecessorRewritesDuringUpgrade delays each call of the first start, while the previous release rewrites the store.
+func TestPredecessorRewritesDuringUpgrade(t *testing.T) {
 	previous.need(t)
 	atEveryCall(t, 32, func(w *world, tg *target) {
 		old := w.start("old", pod().of(previous))
@@ -138,9 +111,9 @@ func TestPredecessorRewritesDuringClosing(t *testing.T) {
 	})
 }
 
-// TestFailoverDuringClosing fails over at each call of the first start, to a replica that has missed the last rewrite of the
+// TestFailoverDuringUpgrade fails over at each call of the first start, to a replica that has missed the last rewrite of the
 // previous release.
-func TestFailoverDuringClosing(t *testing.T) {
+func TestFailoverDuringUpgrade(t *testing.T) {
 	previous.need(t)
 	atEveryCall(t, 32, func(w *world, tg *target) {
 		old := w.start("old", pod().of(previous))
@@ -157,39 +130,6 @@ func TestFailoverDuringClosing(t *testing.T) {
 			w.start("again", pod())
 		}
 		time.Sleep(5 * time.Minute)
-		w.wantIntact(pod())
-	})
-}
-
-// TestBackupRestoredOverSegments goes back to the previous release by copying a backup over the upgraded store, and later upgrades again.
-// The segments that are left say that the chunks are replaced, although those now hold other entries.
-func TestBackupRestoredOverSegments(t *testing.T) {
-	previous.need(t)
-	aimed(t, func(w *world) {
-		w.upgradable(30, 100)
-		backup := w.db.snapshot()
-		next := w.start("new", pod())
-		next.compact()
-		time.Sleep(time.Hour)
-		w.must(next.shutdown())
-
-		rows := w.db.snapshot()
-		maps.Copy(rows, backup)
-		w.db.restore(rows)
-		w.ledger = newLedger() // the upgrade is undone
-		again := w.start("rollback", pod().of(previous))
-		again.fill("later", 100, 100)
-		w.must(again.shutdown())
-
-		for range 2 {
-			if _, err := w.tryRead(pod()); !errors.Is(err, gossip.ErrOtherStore) {
-				w.t.Fatalf("Start = %v, want %v", err, gossip.ErrOtherStore)
-			}
-			_, _ = w.tryStart(fmt.Sprint("refused", len(w.processes)), pod()) // must not hide the problem from the next start
-		}
-		rows = w.db.snapshot()
-		maps.DeleteFunc(rows, func(key, _ string) bool { return strings.HasPrefix(key, "gossip.log.") })
-		w.db.restore(rows)
 		w.wantIntact(pod())
 	})
 }

@@ -38,7 +38,7 @@ func (p *process) commit(c change, timeout time.Duration) error {
 		return err
 	}
 	p.world.tracef("%s: confirms %s", p.addr, c.key)
-	p.world.ledger.confirm(c, p.release)
+	p.world.ledger.confirm(c)
 	return nil
 }
 
@@ -82,7 +82,7 @@ func (p *process) confirmQueued(f func() error) error {
 		return err
 	}
 	for _, c := range queued {
-		p.world.ledger.confirm(c, p.release)
+		p.world.ledger.confirm(c)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -96,20 +96,6 @@ func (p *process) fill(prefix string, count, size int) {
 	for i := range count {
 		key := fmt.Sprint(prefix, i)
 		p.world.must(p.commit(change{key: key, value: valueOf(key, size)}, time.Hour))
-	}
-}
-
-// fillBeside is like fill, for a process whose successor has started. The store has been closed to the previous release by then, so
-// a process of that release may confirm few of the writes, or none.
-func (p *process) fillBeside(prefix string, count, size int) {
-	p.world.t.Helper()
-	if p.release == current {
-		p.fill(prefix, count, size)
-		return
-	}
-	for i := range count {
-		key := fmt.Sprint(prefix, i)
-		_ = p.commit(change{key: key, value: valueOf(key, size)}, time.Second) // the ledger records which are confirmed
 	}
 }
 
