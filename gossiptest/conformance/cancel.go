@@ -9,7 +9,7 @@ import (
 )
 
 // The code in this file finds a call that ignores the end of its context, and returns only at a timeout of its own. The
-// result is advice, because the contracts set no time limit.
+// result is advice, because the contracts set no time limit. A store that takes much longer fails; see store_blocked.go.
 
 // lingerLimit is how long a call may keep waiting after its context was canceled.
 const lingerLimit = 500 * time.Millisecond

@@ -86,6 +86,10 @@
 // wrong answer. Like a node, they call Watch again after each error; it has the harness's Lag to resume. Afterward they read
 // everything that a store has acknowledged, also after a restart.
 //
+// The cases "waiting" and "blocked" cancel the calls of a store that block. The store fails if a method keeps waiting for another second,
+// three times in a row, as it does in SQLite's busy timeout. That second is extended if the process gets no CPU time, and in "blocked"
+// also if the store's writes are slow.
+//
 // Without -short and -race, an outage also ends within a call if the plugin retries, so that the retry succeeds. If a lookup
 // then omits addresses, the suite only gives advice, because one of several sources may already have given up. Without -short,
 // the resolver suite also counts the HTTP requests and dials that Resolve and Watch make with their contexts during an outage.

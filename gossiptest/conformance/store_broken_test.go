@@ -19,7 +19,7 @@ import (
 // TestStoreBroken checks that each case finds the error that it is meant to find.
 func TestStoreBroken(t *testing.T) {
 	testBroken(t, conformance.StoreCases(baseStores(nil)), func(c conformance.StoreCase) string { return c.Name },
-		slices.Concat(brokenStores, brokenDisks, agingStores, unrecoveringStores, storesOfSmallData, brokenListKinds()), func(b brokenStoreKind) (caughtBy, how string) { return b.caughtBy, b.how },
+		slices.Concat(brokenStores, brokenDisks, agingStores, unrecoveringStores, blockedStores, storesOfSmallData, brokenListKinds()), func(b brokenStoreKind) (caughtBy, how string) { return b.caughtBy, b.how },
 		func(t *testing.T, c conformance.StoreCase, b brokenStoreKind) error {
 			return inBubble(t, func(t *testing.T) error { return c.Run(t, baseStores(b.store)) })
 		})

@@ -239,6 +239,10 @@ func tryWaiting(ctx context.Context, tr *storeTrial) {
 		tr.waitIdle(ctx)
 		cancel()
 		tr.must(tr.awaitCanceled(ctx, c.name, waitingRule, calling))
+		tr.must(returnsEarly(ctx, c.name, cancelLimit, func(ctx context.Context) error {
+			_, err := c.call(ctx)
+			return err
+		}))
 		calls = append(calls, blockingCall{c.name, waitingRule, func(ctx context.Context) { c.call(ctx) }})
 	}
 	tr.cancelInFlight(ctx, calls...)

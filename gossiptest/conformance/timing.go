@@ -63,7 +63,7 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	switch name {
 	case "outage", listManyCase:
 		tr.work = 2 * time.Minute
-	case "history", "list-prefixes", redialCase, "context-ends", "interrupted", "crash-during-put", "recovers",
+	case "history", "list-prefixes", redialCase, "context-ends", "interrupted", "blocked", "crash-during-put", "recovers",
 		"watch-reports", "watch-again", "cut-off", "many-changes", separateCase:
 		tr.work = time.Minute
 	case deadConnectionCase:
