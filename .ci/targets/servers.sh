@@ -17,7 +17,8 @@ nats() {
 # plugins checks examples/plugins as nats does. The program needs a broker, so the copy of the directory runs it through
 # TestProgram, which starts the servers.
 plugins() {
-	get_servers mosquitto
+	get_servers mosquitto sqlite3
+	has etcd || conda etcd
 	get_redis
 	get_postgres
 	compiler

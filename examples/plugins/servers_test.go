@@ -98,6 +98,7 @@ const (
 	kindMQTT     kind = "mqtt"
 	kindRedis    kind = "redis"
 	kindPostgres kind = "postgres"
+	kindEtcd     kind = "etcd" // not a broker, and so not among kinds
 )
 
 var kinds = []kind{kindMQTT, kindRedis, kindPostgres}
@@ -120,7 +121,7 @@ func (k kind) url(addr string) string {
 	return "mqtt://grapevine:" + password + "@" + addr
 }
 
-// A server is a process of mosquitto, redis-server or postgres on loopback. It keeps its address and its files when it restarts.
+// A server is a process of mosquitto, redis-server, postgres or etcd on loopback. It keeps its address and its files when it restarts.
 type server struct {
 	kind  kind
 	addr  string
@@ -176,6 +177,12 @@ func startServer(t testing.TB, k kind) *server {
 		// the last commits, unless the client has asked for a synchronous commit.
 		s.argv = []string{"postgres", "-D", "data", "-h", host, "-p", port, "-k", s.dir, "--fsync=off",
 			"--synchronous_commit=off", "--wal_writer_delay=10s", "--shared_buffers=16MB", "--max_connections=200", "--jit=off"}
+	case kindEtcd:
+		need(t, "etcd")
+		peer := "http://" + closedPort(t)
+		s.argv = []string{"etcd", "--data-dir=data", "--unsafe-no-fsync", "--log-level=error",
+			"--listen-client-urls=http://" + s.addr, "--advertise-client-urls=http://" + s.addr,
+			"--listen-peer-urls=" + peer, "--initial-advertise-peer-urls=" + peer, "--initial-cluster=default=" + peer}
 	}
 	s.start(t)
 	return s
