@@ -34,8 +34,9 @@ func (c *cluster) replaceTombstones(peer, current string, holderDials bool, step
 		return c.awaitSameRecords(peerID, id, keys)
 	}
 
+	// The deletion of a key that a node has never held is exposed, and the budget for exposed tombstones is eight times the limit.
 	c.env = []string{"SEEDS_ONLY=1"}
-	if err := c.startPair(peer, current, holderDials, fmt.Sprint("TOMBSTONES=", tombstones)); err != nil {
+	if err := c.startPair(peer, current, holderDials, fmt.Sprint("TOMBSTONES=", tombstones/8)); err != nil {
 		return err
 	}
 	// Ages do not include transit, so the winners are certain to be the peer's oldest tombstones only if they have arrived
@@ -87,6 +88,10 @@ func (c *cluster) replaceTombstones(peer, current string, holderDials bool, step
 func (c *cluster) replaceOverrides(peer, current string, holderDials bool, step func(string, ...any)) error {
 	c.env = []string{"SEEDS_ONLY=1", "TOMBSTONE_TTL=" + tombstoneTTL.String()}
 	if err := c.startPair(peer, current, holderDials); err != nil {
+		return err
+	}
+	// An import is a repair, which waits until its node is ready. The peer must therefore be ready before it is cut off.
+	if err := errors.Join(c.putBy(peerID, "import", "app:ready", "yes"), c.agree()); err != nil {
 		return err
 	}
 	// One key more than are deleted keeps the holder's origin among the peer's marks.
