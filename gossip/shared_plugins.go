@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/callout"
+	"github.com/grapevine-go/grapevine/internal/localstore"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/plugin"
@@ -21,6 +22,7 @@ type pluginTraits struct {
 	maxFrame        int            // see transport.MaxFrame
 	allowsPlaintext bool           // see transport.PlaintextAllower
 	isClockManual   bool           // see clock.Manual
+	isStoreLocal    bool           // see package localstore
 
 	nameRecorders []simhook.NameRecorder // the layers of the Transport that belong to a test's network
 	machine       simhook.Machine        // the simulated process that the Clock or the Transport belongs to, or nil
@@ -33,6 +35,7 @@ func traitsOf(c *Config) (t pluginTraits, err error) {
 			err = callout.Call(method, func() error { f(); return nil })
 		}
 	}
+	t.isStoreLocal = localstore.Is(c.Store)
 	ask("Clock.Unwrap", func() { _, t.isClockManual = plugin.As[clock.Manual](c.Clock) })
 	if c.Transport == nil {
 		return t, err

@@ -341,6 +341,7 @@ func (l *loop) newStore(timers core.Timers) *persist.State {
 		Addr:           remote.ToWire(g.addr),
 		Timers:         timers,
 		IsClockManual:  g.isClockManual,
+		IsStoreLocal:   g.isStoreLocal,
 		Jobs:           l.jobs,
 		Log:            l.log,
 		Report:         g.report,

@@ -1,5 +1,5 @@
 # Large clusters, large amounts of data and long periods, mostly in virtual time.
-parts=(figures figures_large figures_joins figures_faults limits deletions past_runs long_uptime events_day ratelimit lines bottlenecks grpc)
+parts=(figures figures_large figures_joins figures_faults limits stores deletions past_runs long_uptime events_day ratelimit lines bottlenecks grpc)
 
 # These parts check that the protocol meets its targets: with up to 100 nodes, with up to 10,000, when 1,000 nodes start or
 # join, and with losses, churn and partitions among 1,000 nodes.
@@ -14,6 +14,9 @@ limits() {
 	full_size OverfullCluster ./internal/acceptance/networktest
 	full_size RestartsWithRandomLimits ./internal/acceptance/durabilitytest
 }
+
+# stores checks the size of a directory under steady loads, and the memory of a node whose store fails or stalls.
+stores() { full_size 'PeakSizeOfDirectory|MemoryOfShortLivedKeys' ./internal/acceptance/persisttest; }
 
 # deletions checks that millions of deletions during an absence bring no key back.
 deletions() { full_size FullSize ./internal/acceptance/deletiontest; }

@@ -55,8 +55,10 @@ fuzzing() {
 }
 
 # store_faults checks the persisted entries in 10,000 histories of two or three processes with faults of the store, and after failovers.
+# It also cuts the power of a node with a directory 1,600 times.
 store_faults() {
 	GRAPEVINE_HISTORIES=$(portion 10000),$seed GOGC=400 go test -count=1 -v -timeout=1h -run='^Test(Model|Failover)' ./internal/node/infodb
+	GRAPEVINE_POWER_LOSSES=$(portion 200),$seed go test -count=1 -timeout=1h -run='^TestNodeLosesPower$' ./storage/filestore
 }
 
 # overlaps runs two processes on one store: first the aimed cases at every call of the store, and then the search.

@@ -44,7 +44,7 @@ func TestFailedCompactionLeavesRoom(t *testing.T) {
 }
 
 // TestLossWithoutRoomForRewrite loses or damages the largest value, in a store that has room for little more than those. A store
-// of over 12 MiB takes no write without 1 MiB for compactions. The node must then report that, and recover once the store has the room.
+// of over 12 MiB takes no new write without 1 MiB for compactions, but must get the lost entries back even then.
 func TestLossWithoutRoomForRewrite(t *testing.T) {
 	for name, spoil := range map[string]func(*database, string){
 		"missing": func(d *database, key string) { d.drop(key) },
@@ -60,11 +60,8 @@ func TestLossWithoutRoomForRewrite(t *testing.T) {
 					spoil(w.db, w.db.largestWith(keyPrefix+"key"))
 					time.Sleep(time.Hour)
 					if size > 12<<20 && free < 1<<20 {
-						if len(p.logged(errFull.Error())) == 0 {
-							w.t.Errorf("the node has not logged %q", errFull)
-						}
-						w.db.setCapacity(size + 2_000_000) // a damaged segment keeps its room until the rewrite ends
-						time.Sleep(20 * time.Minute)
+						w.wantIntact(pod())
+						w.db.setCapacity(size + 1_100_000)
 					}
 					p.wantStoring()
 					w.wantIntact(pod())

@@ -1,7 +1,9 @@
 package persisttest
 
 import (
+	"context"
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -31,6 +33,91 @@ func TestPendingChangesReleaseOverwrittenValues(t *testing.T) {
 			t.Errorf("100 overwrites of 1 MiB hold %d MiB, want at most 50", held)
 		}
 	})
+}
+
+// TestMemoryWhileStoreIsDown writes values that last for ten writes, while the store is full, or takes almost half a minute for each Put.
+// The node must keep none of the ended values, and must store the right entries once the store works again.
+func TestMemoryWhileStoreIsDown(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
+	for fault, state := range map[string]volumeState{"full": {capacity: 1}, "slow": {putTime: 25 * time.Second}} {
+		for _, end := range []string{"deleted", "expired", "overwritten", "overwritten and awaited"} {
+			t.Run(fault+"/"+end, func(t *testing.T) {
+				bubble(t, func(t *testing.T, net *gossiptest.Network) {
+					const writes, size = 900, 50_000
+					v := new(volume)
+					g, _ := startFilled(t, nodetest.PersistentConfig(net, 1, v.local()), 10, size)
+					v.set(state)
+					before := heap.Live() - v.state().size
+					for i := range writes {
+						switch end {
+						case "deleted":
+							putSized(t, g, numberedKey(i+10), size, nil)
+							nodetest.MustDelete(t, g, numberedKey(i))
+						case "expired":
+							putSized(t, g, numberedKey(i), size, &gossip.WriteOptions{TTL: 10 * time.Second})
+						default:
+							putSized(t, g, numberedKey(i%10), size, nil)
+						}
+						if end == "overwritten and awaited" && i%60 == 0 { // each such call causes an attempt
+							ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+							_ = g.WaitStored(ctx)
+							cancel()
+						}
+						pass(time.Second)
+					}
+					if grown := heap.Live() - v.state().size - before; grown > 10e6 {
+						t.Errorf("the heap has grown by %d bytes, want at most 10 MB", grown)
+					}
+					v.set(volumeState{})
+					nodetest.Must(t, g.WaitStored(t.Context()))
+					if got, want := nodetest.CountInfos(v.afterCrash(t), "kept:"), nodetest.CountInfos(g, "kept:"); got != want {
+						t.Errorf("the store has %d entries, want %d", got, want)
+					}
+				})
+			})
+		}
+	}
+}
+
+// TestMemoryOfShortLivedKeys creates and deletes many keys while the store is full, or while one Put stalls. The deletion of
+// an entry that the store holds must survive them, although the node evicts its tombstone.
+func TestMemoryOfShortLivedKeys(t *testing.T) {
+	skipIfShort(t, "needs many writes")
+	full, stalled := volumeState{capacity: 1}, volumeState{putTime: 25 * time.Second}
+	cases := [][]volumeState{{full, stalled}, {full}, {stalled}}
+	if os.Getenv("GRAPEVINE_FULL") != "1" {
+		cases = cases[:1]
+	}
+	for _, faults := range cases {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			v := new(volume)
+			cfg := nodetest.PersistentConfig(net, 1, v)
+			cfg.Limits.Tombstones = 100
+			g, _ := startFilled(t, cfg, 10, 100)
+			for _, state := range faults {
+				v.set(state)
+				mustAdd(t, g, "kept:flag", fmt.Sprint(state))
+				pass(5 * time.Second)
+			}
+			nodetest.MustDelete(t, g, numberedKey(0))
+			before, padding := heap.Live(), strings.Repeat("k", 200)
+			burst(t, g, 280_000, func(i int, opts *gossip.WriteOptions) error {
+				key := fmt.Sprint(numberedKey(10+i/2), padding)
+				if i%2 == 0 {
+					return g.Put(t.Context(), key, nil, opts)
+				}
+				return g.Delete(t.Context(), key, opts)
+			})
+			if grown := heap.Live() - before; grown > 20e6 {
+				t.Errorf("%+v: the heap has grown by %d bytes, want at most 20 MB", faults, grown)
+			}
+			v.set(volumeState{})
+			nodetest.Must(t, g.WaitStored(t.Context()))
+			if n := nodetest.CountInfos(v.afterCrash(t), "kept:0"); n != 9 {
+				t.Errorf("%+v: the store has %d entries, want 9", faults, n)
+			}
+		})
+	}
 }
 
 // TestStoreDropsEvictedTombstones deletes many short keys next to a few large values. The tombstones are small in the

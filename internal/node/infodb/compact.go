@@ -24,8 +24,11 @@ func (db *DB) Compact(ctx context.Context, note Note, all map[string]*core.Recor
 	}
 	began := db.clock.Now().Mono
 	all = including(all, recs)
-	c, err := db.beginCompaction(ctx, note, all, false)
+	c, err := db.newCompaction(note)
 	if err != nil {
+		return err
+	}
+	if c.plan, err = db.plan(ctx, db.newSurvey(all), false); err != nil {
 		return err
 	}
 	pc := &partialCompaction{compaction: c, pending: make(map[string]*core.Record, len(recs)), isStored: make(map[*core.Record]bool)}

@@ -15,6 +15,9 @@ const (
 	// earlyDelay stands in for garbageDelay while Put keeps failing. A replica may be ten seconds behind.
 	earlyDelay = 12 * time.Second
 
+	// upkeepPause is how long the DB refrains from deleting garbage, or from storing the spare, after that has failed.
+	upkeepPause = time.Minute
+
 	// maxPause is the most that the time between two runs counts toward garbageDelay. Only wall clocks can measure that time, so a wrong
 	// clock gains no more than this for each start.
 	maxPause = 2 * time.Second
@@ -58,9 +61,17 @@ type cohort struct {
 	Segments set           `json:"segments"`
 }
 
+// forReplica returns how long the DB waits where a replica could be behind by up to d.
+func (db *DB) forReplica(d time.Duration) time.Duration {
+	if db.isLocal {
+		return 0
+	}
+	return d
+}
+
 // waiting returns the header.Waiting of the next segment.
 func (db *DB) waiting() *cohort {
-	if len(db.garbage) == 0 || db.garbage[0].cohort == nil {
+	if db.isLocal || len(db.garbage) == 0 || db.garbage[0].cohort == nil {
 		return nil
 	}
 	g := db.garbage[0]
@@ -96,7 +107,7 @@ func (db *DB) noteListing(l listing) {
 	for x, isNew := range l.segments {
 		runs[x.run] = true
 		if isNew && db.replaced.has(x) {
-			added = append(added, garbage{id: x, replacedAt: l.at, dueAt: l.at + int64(garbageDelay)})
+			added = append(added, garbage{id: x, replacedAt: l.at, dueAt: l.at + int64(db.forReplica(garbageDelay))})
 		}
 	}
 	slices.SortFunc(added, func(a, b garbage) int { return a.compare(b.id) })
@@ -134,7 +145,7 @@ func (db *DB) inheritGarbage(ctx context.Context, frontier []*segment) {
 	}
 }
 
-// Tidy deletes the replaced segments that have waited for garbageDelay, and keeps the spare. It makes a few calls for each segment
+// Tidy deletes the replaced segments that are due, and keeps the spare. It makes a few calls for each segment
 // that has been stored since its last call, and more for as long as hasTime returns true. After a failure, it pauses for a minute.
 func (db *DB) Tidy(ctx context.Context, hasTime func() bool) {
 	if db.clock.Now().Mono >= db.pausedUntil && db.problem == nil {
@@ -142,10 +153,18 @@ func (db *DB) Tidy(ctx context.Context, hasTime func() bool) {
 			db.keepSpare(ctx)
 		}
 		if !db.collect(ctx, hasTime) {
-			db.pausedUntil = db.clock.Now().Mono + int64(garbageDelay)
+			db.pausedUntil = db.clock.Now().Mono + int64(upkeepPause)
 		}
 	}
 	db.quota = 0
+}
+
+// TidyAtStop is like Tidy, but makes no call once hasTime returns false, and leaves the spare as it is.
+func (db *DB) TidyAtStop(ctx context.Context, hasTime func() bool) {
+	db.quota = 0
+	if db.problem == nil {
+		_ = db.collect(ctx, hasTime) // a later run tries again
+	}
 }
 
 // TidyAt returns the monotonic time at which a Refresh and a Tidy have something to do, if there is one.
@@ -169,6 +188,9 @@ func (db *DB) collect(ctx context.Context, hasTime func() bool) (ok bool) {
 		db.quota--
 		return db.quota >= 0 || hasTime()
 	}
+	if db.isLocal && db.hasNewGarbage && db.isIntact && mayCall() && !db.relist(ctx) {
+		return false
+	}
 	if len(db.garbage) == 0 || !db.isIntact {
 		return db.isIntact
 	}
@@ -189,7 +211,10 @@ func (db *DB) collect(ctx context.Context, hasTime func() bool) (ok bool) {
 // mayDelete reports whether the oldest garbage is due, or has waited for delay in this run. The wait counts only up to the beginning of a
 // List that has shown all live segments. A failover before that List is noticed, and a replica that takes over later has the replacement.
 func (db *DB) mayDelete(delay time.Duration) bool {
-	return len(db.garbage) > 0 && db.isIntact && db.provenAt >= min(db.garbage[0].dueAt, db.garbage[0].replacedAt+int64(delay))
+	if len(db.garbage) == 0 || !db.isIntact {
+		return false
+	}
+	return db.isLocal || db.provenAt >= min(db.garbage[0].dueAt, db.garbage[0].replacedAt+int64(delay))
 }
 
 // readBack must precede a deletion. A store that truncates large values would otherwise lose all entries in a compaction.

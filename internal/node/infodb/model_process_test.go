@@ -39,6 +39,7 @@ type history struct {
 	rows    rows
 	log     []string
 	err     error // the first violation
+	isLocal bool  // whether the processes are told that the store has no replica
 
 	starts    uint64
 	writes    []write            // write number n has the timestamp n
@@ -146,6 +147,9 @@ func (h *history) start(store storage.Store) *process {
 	p := &process{history: h, memory: map[string]*core.Record{}, pending: map[string]*core.Record{}}
 	p.db = infodb.New(store, owner, core.Timers{}, h)
 	p.db.Shrink()
+	if h.isLocal {
+		p.db.SetLocal()
+	}
 	found, err := p.db.Load(context.Background(), h.starts)
 	if err != nil {
 		return nil
@@ -198,11 +202,14 @@ func (p *process) forgettable() (keys []string) {
 	return keys
 }
 
-// store makes one write, and confirms the pending changes if that succeeds.
+// store makes one write, and confirms the pending changes if that succeeds. A rewrite that is in progress first makes some steps.
 func (p *process) store(isRewrite bool) (err error) {
 	ctx := context.Background()
 	defer func() { p.isRetry = err != nil }()
-	isRewrite = isRewrite || p.isDue || !p.isRetry && p.db.IsScattered()
+	if err := p.continueRewrite(func() bool { return p.chance(70) }); err != nil {
+		return err
+	}
+	isRewrite = p.isDue || !p.db.IsRewriting() && (isRewrite || !p.isRetry && p.db.IsScattered())
 	forgettable := p.forgettable()
 	isThorough := p.isDue || isRewrite && p.chance(70)
 	found, err := p.db.Refresh(ctx, owner.Cluster, isThorough, p.isLost)
@@ -224,9 +231,15 @@ func (p *process) store(isRewrite bool) (err error) {
 	}
 
 	recs := sortedRecords(p.pending)
+	if isRewrite && !p.isDue && p.db.MayPauseRewrite(note, p.memory) && p.chance(70) {
+		if err := p.db.BeginRewrite(note, maps.Clone(p.memory)); err != nil {
+			return err
+		}
+		isRewrite = false
+	}
 	if isRewrite {
 		err = p.rewrite(ctx)
-	} else if p.chance(10) {
+	} else if !p.db.IsRewriting() && p.chance(10) {
 		err = p.compact(ctx, recs)
 	} else if err = p.db.Append(ctx, note, recs); err != nil && p.isRetry && p.db.MayBeFull(note) {
 		isStored, hasRoom := p.db.AppendToFull(ctx, note, recs)
@@ -249,6 +262,19 @@ func (p *process) store(isRewrite bool) (err error) {
 	return nil
 }
 
+// continueRewrite makes at least one step of a paused rewrite, and more for as long as hasTime returns true.
+func (p *process) continueRewrite(hasTime func() bool) error {
+	for isDue := true; p.db.IsRewriting() && isDue; isDue = hasTime() {
+		if err := p.db.StepRewrite(context.Background(), note); err != nil {
+			return err
+		}
+		if !p.db.IsRewriting() {
+			p.tally["paused rewrites"]++
+		}
+	}
+	return nil
+}
+
 func (p *process) compact(ctx context.Context, recs []*core.Record) error {
 	p.tally["partial compactions"]++
 	return p.db.Compact(ctx, note, p.memory, recs)
@@ -263,7 +289,7 @@ func (p *process) rewrite(ctx context.Context) error {
 		return err
 	}
 	p.tally["patches"]++
-	return p.db.Patch(ctx, note, func(intact []*core.Record) []*core.Record {
+	return p.db.Patch(ctx, note, func(intact []*core.Record) (lost, changes []*core.Record) {
 		lacking := maps.Clone(p.memory)
 		for _, rec := range intact {
 			if mine := lacking[rec.Key()]; mine != nil && mine.Stamp() == rec.Stamp() {
@@ -272,7 +298,14 @@ func (p *process) rewrite(ctx context.Context) error {
 				lacking[last.key] = record(last.key, last.value, int64(last.n)) // the tombstone that the process has forgotten
 			}
 		}
-		return sortedRecords(lacking)
+		for _, rec := range sortedRecords(lacking) {
+			if p.pending[rec.Key()] != nil {
+				changes = append(changes, rec)
+			} else {
+				lost = append(lost, rec)
+			}
+		}
+		return lost, changes
 	})
 }
 
@@ -285,7 +318,8 @@ func (h *history) checkRecovery() {
 		return
 	}
 	p.change(3)
-	if err := errors.Join(p.store(false), p.store(true)); err != nil {
+	finish := func() error { return p.continueRewrite(func() bool { return true }) }
+	if err := errors.Join(p.store(false), finish(), p.store(true), finish()); err != nil {
 		h.violate("the last process cannot store: %v", err)
 	}
 	for range 2 {

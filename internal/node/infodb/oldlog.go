@@ -48,7 +48,7 @@ func (db *DB) isDueToSettle() bool {
 	if db.MayBeFull(Note{}) {
 		delay = earlyDelay
 	}
-	return db.isUnsettled.Load() && (db.since(db.loadedAt) >= delay || time.Duration(db.startedAt-db.born) >= settledAfter)
+	return db.isUnsettled.Load() && (db.since(db.loadedAt) >= db.forReplica(delay) || time.Duration(db.startedAt-db.born) >= settledAfter)
 }
 
 // checkLastOld raises a doubt if the store has lost the last write of the earlier release. Once this run has stored a segment on the same

@@ -97,7 +97,7 @@ func (f oldFailover) run(t *testing.T, logs []rows) (hasFailedOver bool) {
 		switch {
 		case n.Rewrite(t.Context(), note, n.memory) == nil:
 		case errors.Is(err, infodb.ErrLost):
-			_ = n.Patch(t.Context(), note, func([]*core.Record) []*core.Record { return sortedRecords(n.memory) })
+			_ = n.Patch(t.Context(), note, func([]*core.Record) (_, _ []*core.Record) { return sortedRecords(n.memory), nil })
 		default:
 			_ = n.Append(t.Context(), note, []*core.Record{rec})
 		}
@@ -186,7 +186,7 @@ func TestChunkDamagedInFirstMinuteIsReplacedLater(t *testing.T) {
 	if _, err := n.Refresh(t.Context(), owner.Cluster, true, true); !errors.Is(err, infodb.ErrLost) {
 		t.Fatalf("Refresh = %v, want ErrLost", err)
 	}
-	must(t, n.Patch(t.Context(), note, func([]*core.Record) []*core.Record { return sortedRecords(n.memory) }))
+	must(t, n.Patch(t.Context(), note, func([]*core.Record) (_, _ []*core.Record) { return sortedRecords(n.memory), nil }))
 	must(t, n.rewrite(t))
 	n.idle(t, 3*time.Minute)
 	if n.check(t); s.rows["gossip.infos.1"] != nil {

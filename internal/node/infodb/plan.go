@@ -44,6 +44,10 @@ type survey struct {
 	kept     map[*core.Record]holder // the keys that the node has
 	dropped  map[string]holder       // the others
 	rivals   [][]int32
+
+	all    map[string]*core.Record // the node's records
+	unread []*liveSegment          // the segments that have yet to be added, oldest first
+	reader *keyReader
 }
 
 type surveyed struct {
@@ -53,7 +57,7 @@ type surveyed struct {
 	shared        []*core.Record // those for which it has been a rival at some point
 }
 
-// plan divides a compaction that stores the records of all. If they fit into limit bytes, and mayDrop is set, they form one part.
+// plan completes sv, and divides a compaction that stores its records.
 //
 // A key goes with the last segment that has it and has seen all earlier ones that do. A later segment that has not is a rival: either
 // record may win, so the part that comes first stores the key. No key leaves an old chunk in the range for a later one. That may be a failed write, which a
@@ -65,16 +69,14 @@ type surveyed struct {
 //
 // The segments whose keys have all gone with later ones form the first part, which frees room without needing any, and always comes
 // first. So do the superseded chunks, which would count again if they outlived the chunks before them.
-func (db *DB) plan(ctx context.Context, all map[string]*core.Record, limit int, mayDrop bool) (pl plan, _ error) {
-	if size, fits := sizeWithin(all, limit); fits && mayDrop {
-		return plan{parts: []part{{segments: union(db.seen), recs: sortedByKey(all), size: size}}}, nil
+func (db *DB) plan(ctx context.Context, sv *survey, mayDrop bool) (pl plan, _ error) {
+	for len(sv.unread) > 0 {
+		if err := db.surveyNext(ctx, sv); err != nil {
+			return plan{}, err
+		}
 	}
-	sv, err := db.survey(ctx, all)
-	if err != nil {
-		return plan{}, err
-	}
-	if len(sv.kept) < len(all) {
-		for _, rec := range all {
+	if len(sv.kept) < len(sv.all) {
+		for _, rec := range sv.all {
 			if _, ok := sv.kept[rec]; !ok {
 				pl.rest = append(pl.rest, rec)
 			}
@@ -112,23 +114,30 @@ func sizeWithin(all map[string]*core.Record, limit int) (size int, fits bool) {
 	return size, true
 }
 
-// survey reads all live segments.
-func (db *DB) survey(ctx context.Context, all map[string]*core.Record) (*survey, error) {
-	sv := &survey{segments: make([]surveyed, len(db.live)), kept: make(map[*core.Record]holder, len(all)), dropped: make(map[string]holder)}
-	sv.rivals = [][]int32{nil}
-	reader := newKeyReader()
-	for i, live := range oldestFirst(db.live) {
-		s, err := db.readSegment(ctx, live.at.id)
-		if err == nil {
-			sv.segments[i].segment = s
-			err = reader.eachKey(s, func(key string, weight int) { sv.note(int32(i), key, weight, all[key]) })
-			s.chunk = nil
-		}
-		if db.noteRead(live.at.id, err); err != nil {
-			return nil, err
-		}
+// newSurvey returns a survey of the segments that are live now. It does no I/O.
+func (db *DB) newSurvey(all map[string]*core.Record) *survey {
+	return &survey{
+		segments: make([]surveyed, 0, len(db.live)), kept: make(map[*core.Record]holder, len(all)), dropped: make(map[string]holder),
+		rivals: [][]int32{nil}, all: all, unread: oldestFirst(db.live), reader: newKeyReader(),
 	}
-	return sv, nil
+}
+
+// surveyNext reads the first of sv.unread, unless that has been replaced since the survey began.
+func (db *DB) surveyNext(ctx context.Context, sv *survey) error {
+	x := sv.unread[0].at.id
+	sv.unread = sv.unread[1:]
+	if db.live[x] == nil {
+		return nil
+	}
+	s, err := db.readSegment(ctx, x)
+	if err == nil {
+		i := int32(len(sv.segments))
+		sv.segments = append(sv.segments, surveyed{segment: s})
+		err = sv.reader.eachKey(s, func(key string, weight int) { sv.note(i, key, weight, sv.all[key]) })
+		s.chunk = nil
+	}
+	db.noteRead(x, err)
+	return err
 }
 
 // note records that segment i has key. rec is the node's record of that key, or nil.

@@ -89,6 +89,6 @@ func (db *DB) beginRecovery(ctx context.Context, owner Owner, first *scan) (*sca
 	clear(db.live)
 	db.seen, db.replaced, db.failed = make(set), make(set), make(set)
 	db.size.Store(0)
-	db.tail, db.garbage, db.isReady = tail{}, nil, false
+	db.tail, db.rewrite, db.garbage, db.isReady = tail{}, nil, nil, false
 	return sc, nil
 }

@@ -33,7 +33,7 @@ func TestMergeAfterPatch(t *testing.T) {
 		s.before = nil
 		_, err := n.Refresh(t.Context(), owner.Cluster, true, false)
 		must(t, err)
-		must(t, n.Patch(t.Context(), note, func([]*core.Record) []*core.Record { return nil }))
+		must(t, n.Patch(t.Context(), note, func([]*core.Record) (_, _ []*core.Record) { return nil, nil }))
 		n.check(t)
 
 		for i := range 70 {
@@ -109,7 +109,7 @@ func TestIdleProcessJoinsRecovery(t *testing.T) {
 	if _, err := n.Refresh(t.Context(), owner.Cluster, false, true); !errors.Is(err, infodb.ErrLost) {
 		t.Fatalf("Refresh = %v, want ErrLost", err)
 	}
-	must(t, n.Patch(t.Context(), note, func([]*core.Record) []*core.Record { return nil }))
+	must(t, n.Patch(t.Context(), note, func([]*core.Record) (_, _ []*core.Record) { return nil, nil }))
 	if _, err := idle.Refresh(t.Context(), owner.Cluster, false, false); !errors.Is(err, infodb.ErrLost) {
 		t.Errorf("Refresh of the idle process = %v, want ErrLost", err)
 	}

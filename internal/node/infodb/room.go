@@ -12,7 +12,7 @@ import (
 )
 
 // This file makes room in a full store. No error says that a store is full, and Put also fails during a failover, which is the worst
-// time to delete garbage early. However often Put fails, garbage therefore waits for earlyDelay.
+// time to delete garbage early. However often Put fails, garbage therefore waits for earlyDelay, unless the store has no replica.
 
 const (
 	// fullFor is how long the DB expects the store to be full.
@@ -99,7 +99,7 @@ func (db *DB) retryWithRoom(ctx context.Context, err error, mayUseSpare, mayWait
 // awaitGarbage repeats attempt, which has failed with err, until it succeeds or all garbage is old enough.
 func (db *DB) awaitGarbage(ctx context.Context, err error, attempt func() error) error {
 	since := db.garbage[len(db.garbage)-1].replacedAt
-	for db.since(since) < earlyDelay && mayRepeat(ctx, err) && db.clock.Sleep(ctx, min(retryInterval, earlyDelay-db.since(since))) {
+	for db.since(since) < db.forReplica(earlyDelay) && mayRepeat(ctx, err) && db.clock.Sleep(ctx, min(retryInterval, earlyDelay-db.since(since))) {
 		err = attempt()
 	}
 	return err
@@ -176,13 +176,13 @@ func (db *DB) storeSpare(ctx context.Context) error {
 	}
 	if want > 0 && !slices.Contains(db.spares, want) {
 		if err := db.putSpare(ctx, want); err != nil {
-			db.spareAt = db.clock.Now().Mono + int64(garbageDelay)
+			db.spareAt = db.clock.Now().Mono + int64(upkeepPause)
 			return err
 		}
 	}
 	db.deleteSpares(ctx, want)
 	if len(db.spares) > min(want, 1) {
-		db.spareAt = db.clock.Now().Mono + int64(garbageDelay)
+		db.spareAt = db.clock.Now().Mono + int64(upkeepPause)
 	}
 	return nil
 }

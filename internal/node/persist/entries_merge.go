@@ -114,6 +114,27 @@ func (b *batch) corrections(own map[string]*core.Record, intact []*core.Record, 
 	return sortedByKey(own)
 }
 
+// splitChanges divides recs, the result of corrections, into those that the Store has lost and those that only b has brought.
+func (b *batch) splitChanges(recs, intact []*core.Record) (lost, changes []*core.Record) {
+	isChange := make(map[string]bool, len(b.changes))
+	for _, c := range b.changes {
+		isChange[c.Key()] = c.isNew
+	}
+	for _, rec := range intact {
+		if _, ok := isChange[rec.Key()]; ok {
+			isChange[rec.Key()] = true
+		}
+	}
+	for _, rec := range recs {
+		if isChange[rec.Key()] {
+			changes = append(changes, rec)
+		} else {
+			lost = append(lost, rec)
+		}
+	}
+	return lost, changes
+}
+
 // noteFindings handles the findings of a write that has ended.
 func (s *Entries) noteFindings() {
 	found := s.found
@@ -134,7 +155,7 @@ func (s *Entries) noteFindings() {
 		s.formerKeys[key] = true
 		if rec := s.cfg.Core().Record(key); rec != nil { // the node has it from a peer, and Note has skipped it
 			s.count(rec)
-			s.changed = append(s.changed, rec)
+			s.changed.add(change{Record: rec})
 		}
 	}
 }
@@ -163,7 +184,9 @@ func (s *Entries) merge() {
 		return
 	}
 	// Note has skipped the merged records, so no older change of their keys may follow them in the Store.
-	s.changed, s.writing = u.dropBeaten(s.changed), u.dropBeaten(s.writing)
+	isBeaten := func(c change) bool { return u.beats(c.Record) }
+	s.changed.changes = slices.DeleteFunc(s.changed.changes, isBeaten)
+	s.writing.changes = slices.DeleteFunc(s.writing.changes, isBeaten)
 	s.unmerged = nil
 }
 
@@ -195,15 +218,13 @@ func (u *unmerged) addTo(recs map[string]*core.Record) {
 	}
 }
 
-// dropBeaten removes those of recs that lose against a record of u. It modifies recs in place.
-func (u *unmerged) dropBeaten(recs []*core.Record) []*core.Record {
+// beats reports whether rec loses against a record of u.
+func (u *unmerged) beats(rec *core.Record) bool {
 	if u == nil {
-		return recs
+		return false
 	}
-	return slices.DeleteFunc(recs, func(rec *core.Record) bool {
-		stored := u.byKey[rec.Key()]
-		return stored != nil && core.Wins(stored, rec)
-	})
+	stored := u.byKey[rec.Key()]
+	return stored != nil && core.Wins(stored, rec)
 }
 
 // without returns a copy of u that omits the queued records for which isObsolete returns true.
