@@ -2,7 +2,6 @@ package persist
 
 import (
 	"context"
-	"time"
 
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 )
@@ -35,7 +34,7 @@ func (t rewriteTurn) next(isRewriting bool) rewriteTurn {
 func (s *Entries) steps() func(context.Context) error {
 	s.doubtsInFlight, s.inspecting = s.doubtsResolved, false
 	note := infodb.Note{Cluster: s.cfg.Cluster(), Collected: s.cfg.Core().Collected(), MayWait: !s.rewriting}
-	left := infosWriteDelay - time.Duration(s.cfg.Jobs.Now().Mono-s.takenAt)
+	left := s.untilDue()
 	return func(ctx context.Context) error {
 		s.outcome = outcome{}
 		end := s.store.now() + int64(left)
