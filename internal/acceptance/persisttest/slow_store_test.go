@@ -1,7 +1,6 @@
 package persisttest
 
 import (
-	"context"
 	"fmt"
 	"strconv"
 	"testing"
@@ -26,45 +25,101 @@ func burst(t *testing.T, g *gossip.Gossip, count int, write func(i int, opts *go
 	}
 }
 
-// TestStopAfterBurst stops a node right after more changes than it keeps apart. Only those of the last moment need to be stored.
+// churn creates and deletes more keys than the node keeps apart, without letting time pass. That evicts the earlier tombstones
+// under their prefix, "kept:gone:".
+func churn(t *testing.T, g *gossip.Gossip) {
+	t.Helper()
+	burst(t, g, 70_000, func(i int, opts *gossip.WriteOptions) error {
+		if i%2 == 0 {
+			return g.Put(t.Context(), fmt.Sprint("kept:gone:", i/2), nil, opts)
+		}
+		return g.Delete(t.Context(), fmt.Sprint("kept:gone:", i/2), opts)
+	})
+}
+
+// bloat overwrites the entries of startFilled until the next write begins a compaction.
+func bloat(t *testing.T, g *gossip.Gossip) {
+	t.Helper()
+	for _, count := range []int{slowEntries, 10} {
+		for i := range count {
+			putSized(t, g, numberedKey(i), slowSize, nil)
+		}
+		nodetest.Must(t, g.WaitStored(t.Context()))
+	}
+}
+
+// TestStopAfterBurst stops a node right after a burst, of which only the last moment needs to be stored.
 func TestStopAfterBurst(t *testing.T) {
 	skipIfShort(t, "needs many writes")
 	const jobs = 1000
-	for name, write := range map[string]func(*gossip.Gossip, int, *gossip.WriteOptions) error{
-		"overwrites": func(g *gossip.Gossip, i int, opts *gossip.WriteOptions) error {
-			return g.Put(context.Background(), "kept:hot", []byte(strconv.Itoa(i)), opts)
-		},
-		"keys that come and go": func(g *gossip.Gossip, i int, opts *gossip.WriteOptions) error {
-			if i%2 == 0 {
-				return g.Put(context.Background(), fmt.Sprint("kept:gone:", i/2), nil, opts)
-			}
-			return g.Delete(context.Background(), fmt.Sprint("kept:gone:", i/2), opts)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
+	for _, kind := range []string{"overwrites", "churn", "churn and a pause", "churn during a compaction"} {
+		t.Run(kind, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
-				v := new(volume)
+				v, isCompacting := new(volume), kind == "churn during a compaction"
 				cfg := nodetest.PersistentConfig(net, 1, v)
 				cfg.Limits.Tombstones = 1000
 				g, stop := startFilled(t, cfg, slowEntries, slowSize)
+				putSized(t, g, "kept:gone:old", 20, &gossip.WriteOptions{Stored: true})
+				if isCompacting {
+					bloat(t, g)
+				}
 				v.set(volumeState{putTime: slowPutTime})
-				nodetest.MustDelete(t, g, numberedKey(0))
-				burst(t, g, 70_000, func(i int, opts *gossip.WriteOptions) error { return write(g, i, opts) })
+				mustAdd(t, g, "kept:flag", "v")
+				pass(1200 * time.Millisecond) // a write is in flight
+				nodetest.MustDelete(t, g, "kept:gone:old")
+				pass(time.Millisecond)
+				if kind == "overwrites" {
+					burst(t, g, 70_000, func(i int, opts *gossip.WriteOptions) error {
+						return g.Put(t.Context(), "kept:hot", []byte(strconv.Itoa(i)), opts)
+					})
+				} else {
+					churn(t, g)
+				}
+				if kind == "churn and a pause" {
+					churn(t, g)
+					pass(time.Minute)
+				}
 				for i := range jobs {
 					mustAdd(t, g, fmt.Sprint("kept:job:", i), "done")
 				}
 				mustStop(t, stop)
-				if written := v.state().written; written > 1e6 {
-					t.Errorf("the burst has cost %d bytes, want at most 1 MB", written)
+				if written := v.state().written; written > 500e3 && !isCompacting {
+					t.Errorf("the burst has cost %d bytes, want at most 500 kB", written)
 				}
 				g = v.afterCrash(t)
 				got := [...]int{nodetest.CountInfos(g, "kept:job:"), nodetest.CountInfos(g, "kept:0"), nodetest.CountInfos(g, "kept:gone:")}
-				if want := [...]int{jobs, slowEntries - 1, 0}; got != want {
+				if want := [...]int{jobs, slowEntries, 0}; got != want {
 					t.Errorf("the numbers of new, old and deleted entries are %v, want %v", got, want)
 				}
 			})
 		})
 	}
+}
+
+// TestBurstKeepsDeletionOfUnseenValue creates and deletes a key during the write that finds another process's value of it.
+func TestBurstKeepsDeletionOfUnseenValue(t *testing.T) {
+	skipIfShort(t, "needs many writes")
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		const key = "kept:gone:old"
+		v := new(volume)
+		cfg := nodetest.PersistentConfig(net, 1, v)
+		cfg.Limits.Tombstones = 1000
+		g, _ := startFilled(t, cfg, slowEntries, slowSize)
+		other, stopOther := startFilled(t, nodetest.PersistentConfig(gossiptest.NewNetwork(nil, nil), 1, v), 0, 0)
+		putSized(t, other, key, 20, nil)
+		mustStop(t, stopOther)
+		v.set(volumeState{putTime: slowPutTime})
+		mustAdd(t, g, "kept:flag", "v")
+		pass(1200 * time.Millisecond)
+		mustAdd(t, g, key, "v")
+		nodetest.MustDelete(t, g, key)
+		pass(400 * time.Millisecond)
+		churn(t, g)
+		nodetest.Must(t, g.WaitStored(t.Context()))
+		if n := nodetest.CountInfos(v.afterCrash(t), key); n > 0 {
+			t.Error("the deleted key is back after a crash")
+		}
+	})
 }
 
 func TestHotKeyAfterBurst(t *testing.T) {
@@ -88,26 +143,28 @@ func TestHotKeyAfterBurst(t *testing.T) {
 // TestChangesPassARewrite checks the two seconds that a crash may lose, during each kind of rewrite that a healthy store needs.
 func TestChangesPassARewrite(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
-	for _, cause := range []string{"overwrites", "clock step"} {
+	for _, cause := range []string{"overwrites", "overwrites in a directory", "clock step"} {
 		for _, isAwaited := range []bool{false, true} {
 			t.Run(fmt.Sprint(cause, "/awaited=", isAwaited), func(t *testing.T) {
 				bubble(t, func(t *testing.T, net *gossiptest.Network) {
 					v, clock := new(volume), nodetest.NewWallClock(0)
 					cfg := nodetest.PersistentConfig(net, 1, v)
 					cfg.Clock = clock
+					isLocal := cause == "overwrites in a directory"
+					if isLocal {
+						cfg.Store = v.local()
+					}
 					g, stop := startFilled(t, cfg, slowEntries, slowSize)
 					before := storedValues(t, &v.Memory, segmentPrefix)
 					if cause == "clock step" {
 						clock.Offset.Add(int64(time.Hour))
 					} else {
-						for i := range slowEntries + 10 {
-							putSized(t, g, numberedKey(i%slowEntries), slowSize, nil)
-							if i == slowEntries-1 || i == slowEntries+9 {
-								nodetest.Must(t, g.WaitStored(t.Context()))
-							}
-						}
+						bloat(t, g)
 					}
 					v.set(volumeState{putTime: slowPutTime - time.Millisecond, getTime: 100 * time.Millisecond})
+					if isLocal {
+						v.set(volumeState{putTime: 300 * time.Millisecond, deleteTime: 150 * time.Millisecond})
+					}
 					const changes = 15
 					for i := range changes {
 						key, began := fmt.Sprint("kept:change:", i, ";"), time.Now()

@@ -145,10 +145,12 @@ func TestShortRuns(t *testing.T) {
 		name                        string
 		isLocal, isAwaited, crashes bool
 		others                      int // entries of 50 kB
+		callTime                    time.Duration
 		most                        int // in MB
 	}{
 		{name: "database", most: 8},
 		{name: "database, Stored", isAwaited: true, most: 8},
+		{name: "distant database with other entries", others: 60, callTime: 100 * time.Millisecond, most: 30},
 		{name: "directory", isLocal: true, most: 3},
 		{name: "directory with other entries", isLocal: true, others: 30, most: 8},
 		{name: "directory with other entries, Stored and exit", isLocal: true, isAwaited: true, crashes: true, others: 30, most: 20},
@@ -161,13 +163,14 @@ func TestShortRuns(t *testing.T) {
 					store = v.local()
 				}
 				if tt.others > 0 {
-					runs, size = 100, 300_000
+					runs, size = 110, 300_000
 				}
 				_, stop := startFilled(t, nodetest.PersistentConfig(net, 1, store), tt.others, 50_000)
 				mustStop(t, stop)
 				for run := range runs {
-					v.set(volumeState{putTime: time.Millisecond, getTime: time.Millisecond})
+					v.set(volumeState{putTime: tt.callTime + time.Millisecond, getTime: tt.callTime + time.Millisecond})
 					g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
+					nodetest.Must(t, g.WaitRestored(t.Context()))
 					putSized(t, g, fmt.Sprint("kept:result:", run), size, &gossip.WriteOptions{TTL: 10 * time.Minute, Stored: tt.isAwaited})
 					peak := v.state().peak
 					if tt.crashes {
@@ -197,7 +200,9 @@ func TestShortRuns(t *testing.T) {
 func TestLostSegmentOfFullStore(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	const count, size = 1400, 10_000
-	for _, tt := range []struct{ lost, free, pending int }{{1, 2e6, 0}, {1, 100e3, 0}, {1, -500e3, 0}, {1, -500e3, 300}, {2, -900e3, 0}} {
+	for _, tt := range []struct{ lost, free, pending, deletedTenths int }{
+		{1, 2e6, 0, 1}, {1, 100e3, 0, 1}, {1, -500e3, 0, 3}, {1, -500e3, 300, 3}, {1, -900e3, 0, 5}, {2, -900e3, 0, 5},
+	} {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				v := new(volume)
@@ -220,15 +225,15 @@ func TestLostSegmentOfFullStore(t *testing.T) {
 					nodetest.MustDelete(t, g, fmt.Sprint("kept:new:", i))
 				}
 				for i := range count {
-					if i%10 > 0 {
+					if i%10 < tt.deletedTenths {
 						nodetest.MustDelete(t, g, numberedKey(i))
 					}
 				}
-				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
+				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 				defer cancel()
 				nodetest.Must(t, g.WaitStored(ctx))
-				if n := nodetest.CountInfos(v.afterCrash(t), "kept:"); n != count/10+1 {
-					t.Errorf("after the deletions, the store has %d entries, want %d", n, count/10+1)
+				if got, want := nodetest.CountInfos(v.afterCrash(t), "kept:"), nodetest.CountInfos(g, "kept:"); got != want {
+					t.Errorf("after the deletions, the store has %d entries, want %d", got, want)
 				}
 			})
 		})

@@ -26,8 +26,8 @@ type volume struct {
 
 // Sizes are in bytes.
 type volumeState struct {
-	capacity         int // 0 means no limit
-	putTime, getTime time.Duration
+	capacity                     int // 0 means no limit
+	putTime, getTime, deleteTime time.Duration
 
 	size, peak, written int
 }
@@ -85,6 +85,7 @@ func (v *volume) Put(ctx context.Context, key string, value []byte) error {
 }
 
 func (v *volume) Delete(ctx context.Context, key string) error {
+	delay(ctx, v.state().deleteTime)
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if err := v.Memory.Delete(ctx, key); err != nil {

@@ -93,9 +93,15 @@ type partialCompaction struct {
 type candidate struct {
 	part
 	index  int     // in the plan
+	stored int     // the bytes that its step stores
 	growth int     // the bytes by which its pending records make it larger
 	share  float64 // the ratio of the bytes that it stores to those that it replaces
 	gain   int     // the bytes that it frees, plus those that its pending records would need in any case
+}
+
+// lacksSpare reports whether no room is certain for the steps. Each then has a single part, and the smallest go first.
+func (pc *partialCompaction) lacksSpare() bool {
+	return pc.mayBeFull && !pc.hadSpare && pc.db.needsWholeSpare()
 }
 
 // chooseParts sets pc.candidates.
@@ -119,7 +125,12 @@ func (pc *partialCompaction) chooseParts() {
 			pc.candidates = append(pc.candidates, c)
 		}
 	}
-	slices.SortStableFunc(pc.candidates, func(a, b candidate) int { return cmp.Compare(a.share, b.share) })
+	slices.SortStableFunc(pc.candidates, func(a, b candidate) int {
+		if pc.lacksSpare() && a.share >= 0 && b.share >= 0 {
+			return cmp.Compare(a.stored, b.stored)
+		}
+		return cmp.Compare(a.share, b.share)
+	})
 }
 
 // rate also reports whether the unchanged records of p fit into the room of the spare, and p either frees room or is small enough to be worth merging.
@@ -143,7 +154,7 @@ func (pc *partialCompaction) rate(p part) (_ candidate, isUseful bool) {
 	own, ownUnchanged := weigh(p.recs)
 	shared, sharedUnchanged := weigh(p.shared) // storing one of these makes it obsolete in another part too
 	total := float64(max(p.weight, 1))
-	c := candidate{part: p, share: float64(own+shared/2) / total}
+	c := candidate{part: p, stored: own + shared, share: float64(own+shared/2) / total}
 	c.gain = stored - int(float64(stored)*float64(ownUnchanged+sharedUnchanged/2)/total)
 	limit := max(p.weight, pc.db.chunkSize) + pc.db.chunkSize/128
 	if own+shared > limit { // pending records that have grown need that room in any case, so the part goes last
@@ -157,6 +168,7 @@ func (pc *partialCompaction) rate(p part) (_ candidate, isUseful bool) {
 // storeStep stores the best candidates that fit into one step, if any are left.
 func (pc *partialCompaction) storeStep(ctx context.Context) error {
 	hasShared := false
+	pc.isTight = pc.isTight || pc.lacksSpare()
 	for len(pc.candidates) > 0 {
 		c := pc.candidates[0]
 		c.recs = slices.DeleteFunc(slices.Concat(c.recs, c.shared), func(rec *core.Record) bool { return pc.isStored[rec] })

@@ -157,6 +157,12 @@ func (db *DB) Tidy(ctx context.Context, hasTime func() bool) {
 		}
 	}
 	db.quota = 0
+	if db.hasLoaded && db.since(db.loadedAt) > upkeepPause { // this is no short run
+		db.hasLoaded = false
+		for _, s := range db.live {
+			s.loaded = nil
+		}
+	}
 }
 
 // TidyAtStop is like Tidy, but makes no call once hasTime returns false, and leaves the spare as it is.

@@ -7,11 +7,15 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
+// repairParts is the number of segments into which a repair divides the room of the spare. If the spare does not fit afterward, a compaction
+// can begin with those small segments once some of their keys have been deleted.
+const repairParts = 16
+
 // Patch stands in for a Rewrite that must wait, or that keeps failing, as in a store that is too full for one step. It appends the records
 // that the function lacking returns, which gets those that the store has. The changes among them are those that the store has never had.
 //
 // After a loss, the lost records may take the room of the spare, because confirmed entries matter more than later writes. In a large
-// store, the changes may not, and only the last segment of the lost records does. The spare is therefore never given up for a
+// store, the changes may not, and only the last ChunkSize bytes of the lost records do. The spare is therefore never given up for a
 // repair that then does not fit.
 func (db *DB) Patch(ctx context.Context, note Note, lacking func(intact []*core.Record) (lost, changes []*core.Record)) error {
 	db.rewrite = nil
@@ -27,7 +31,7 @@ func (db *DB) Patch(ctx context.Context, note Note, lacking func(intact []*core.
 		return db.endPatch(ctx, &write{Note: note, recs: slices.Concat(lost, changes)})
 	}
 
-	last := len(lost) // the index at which the last segment begins
+	last := len(lost) // the index of the first record that may take the room of the spare
 	for size := 0; last > 0; last-- {
 		if size += lost[last-1].Size(); size > db.chunkSize-chunkOverhead && last < len(lost) {
 			break

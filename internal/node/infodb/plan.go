@@ -126,10 +126,15 @@ func (db *DB) newSurvey(all map[string]*core.Record) *survey {
 func (db *DB) surveyNext(ctx context.Context, sv *survey) error {
 	x := sv.unread[0].at.id
 	sv.unread = sv.unread[1:]
-	if db.live[x] == nil {
+	live := db.live[x]
+	if live == nil {
 		return nil
 	}
-	s, err := db.readSegment(ctx, x)
+	s, err := live.loaded, error(nil)
+	live.loaded = nil
+	if s == nil {
+		s, err = db.readSegment(ctx, x)
+	}
 	if err == nil {
 		i := int32(len(sv.segments))
 		sv.segments = append(sv.segments, surveyed{segment: s})

@@ -148,6 +148,8 @@ func (s *Entries) noteFindings() {
 		return
 	}
 	s.unmerged = found.newer
+	s.changed.noteStored(found.newer.byKey)
+	s.writing.noteStored(found.newer.byKey)
 	for key := range found.newer.byKey {
 		if s.persists(key) {
 			continue

@@ -11,6 +11,9 @@ const (
 	// maxChanges is the number of pending changes above which the needless ones are dropped.
 	maxChanges = 1 << 16
 
+	// manyDead is a number of collected tombstones that is too low to make a rewrite due; see Entries.hasExcessDead.
+	manyDead = 1 << 12
+
 	// maxSupersededBytes is the total size of overwritten records above which superseded changes are dropped,
 	// however few they are.
 	maxSupersededBytes = 4 << 20
@@ -27,10 +30,10 @@ type change struct {
 type queue struct {
 	changes         []change
 	supersededBytes int // upper bound on the size of the overwritten records in changes
+	dead            int // upper bound on the number of tombstones and expired records in changes
 	limit           int // twice len(changes) after the last coalesce; the next one waits for this length
 
-	// mayBeStored says that the Store may get a live record of any key in changes, even if that is new. A Put that has failed can
-	// still take effect, and a compaction takes its records from memory.
+	// mayBeStored says that a write of some of the changes has failed. Its Put can still take effect, so no key counts as new.
 	mayBeStored bool
 
 	// hasGaps says that the Store may have a value whose tombstone the queue has dropped. Only a rewrite removes such a value.
@@ -41,6 +44,9 @@ type queue struct {
 // grows with the list, which keeps the cost of the scan proportional to the bytes written.
 func (q *queue) add(c change) {
 	q.changes = append(q.changes, c)
+	if c.State != wire.Live {
+		q.dead++
+	}
 	if q.supersededBytes > max(maxSupersededBytes, core.EntryOverhead*len(q.changes)) {
 		q.changes, q.supersededBytes = lastPerKey(q.changes), 0
 	}
@@ -50,15 +56,25 @@ func (q *queue) add(c change) {
 func (q *queue) putBack(failed queue) {
 	q.changes, q.supersededBytes = lastPerKey(append(failed.changes, q.changes...)), 0
 	q.limit, q.hasGaps = max(q.limit, failed.limit), q.hasGaps || failed.hasGaps
-	q.mayBeStored = true
+	q.dead, q.mayBeStored = q.dead+failed.dead, q.mayBeStored || len(failed.changes) > 0
 }
+
+// noteStored records that the Store has recs, or may get them, other than through q.
+func (q *queue) noteStored(recs map[string]*core.Record) {
+	for i, c := range q.changes {
+		q.changes[i].isNew = c.isNew && recs[c.Key()] == nil
+	}
+}
+
+// hasManyDead reports whether a coalesce before the write is worthwhile, because it may keep many collected tombstones out of the Store.
+func (q *queue) hasManyDead() bool { return q.dead > manyDead && !q.mayBeStored }
 
 // isLong reports whether coalesce is due.
 func (q *queue) isLong() bool { return len(q.changes) > max(q.limit, maxChanges) }
 
 // coalesce drops superseded changes, and the tombstones and expired records for whose keys isCollected returns true.
 //
-// While the Store works, it drops only those of new keys, which need no rewrite. The other keys were live when the last write began,
+// While the Store works, it drops only those of new keys, which need no rewrite. The other keys were live during the last write,
 // so their number is bounded.
 func (q *queue) coalesce(isCollected func(key string) bool) {
 	q.changes = slices.DeleteFunc(lastPerKey(q.changes), func(c change) bool {
