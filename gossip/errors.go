@@ -60,8 +60,9 @@ var (
 	// its version.
 	ErrExpired = errors.New("gossip: expired")
 
-	// ErrOldVersion means that [View.Update] wrote nothing, because the node already has the same or a newer
-	// version of the entry. [Gossip.Put] returns nil in that case.
+	// ErrOldVersion means that a versioned write had no effect, because the key has a timestamp in the future; see
+	// [WriteOptions.Repair]. [View.Update] also returns it if the node already has the same or a newer version of the
+	// entry that is not in the future. Other writes return nil in that case.
 	ErrOldVersion = errors.New("gossip: old version")
 
 	// ErrOtherStore means that the entries in [Config.Store] belong to another node or cluster, or were written by

@@ -102,7 +102,7 @@ func Example_versions() {
 	// c:  get info "c": gossip: not found
 }
 
-// A key has been given a version that is far in the future, and rejects correct versions until it is repaired.
+// A key has been given a version in the wrong time zone, and rejects correct versions until it is repaired.
 func ExampleWriteOptions_repair() {
 	net, ctx := gossiptest.NewNetwork(nil, nil), context.Background()
 	node, err := gossip.New(gossip.Config{ClusterID: "example", NodeID: 1, Transport: net.Listen("n1")})
@@ -111,13 +111,15 @@ func ExampleWriteOptions_repair() {
 	}
 	defer node.Start(ctx)()
 	put := func(color string, version time.Time) {
-		if err := node.Put(ctx, "config:color", []byte(color), &gossip.WriteOptions{Version: version}); err != nil {
+		err := node.Put(ctx, "config:color", []byte(color), &gossip.WriteOptions{Version: version})
+		isBlocked := errors.Is(err, gossip.ErrOldVersion)
+		if err != nil && !isBlocked {
 			log.Fatal(err)
 		}
 		value, _ := node.GetInfo("config:color")
-		fmt.Printf("%s, %d blocked\n", value, node.Stats().VersionsBlocked)
+		fmt.Printf("%s, blocked: %t\n", value, isBlocked)
 	}
-	put("red", time.Now().AddDate(50, 0, 0))
+	put("red", time.Now().Add(9*time.Hour))
 	put("blue", time.Now())
 
 	err = node.Put(ctx, "config:color", []byte("blue"), &gossip.WriteOptions{Version: time.Now(), Repair: true})
@@ -126,9 +128,9 @@ func ExampleWriteOptions_repair() {
 	}
 	put("green", time.Now())
 	// Output:
-	// red, 0 blocked
-	// red, 1 blocked
-	// green, 1 blocked
+	// red, blocked: false
+	// red, blocked: true
+	// green, blocked: false
 }
 
 // A default in the reader's code needs no write, so it cannot end the retention of a deletion.

@@ -19,10 +19,11 @@ type Info struct {
 	// Expires is when the entry expires, on this node's clock. It is the zero time if the entry never expires.
 	Expires time.Time
 
-	// Hops is the number of links that the entry traversed to reach this node. It is 0 for a local write.
+	// Hops is the number of links that the entry traversed to reach this node. It is 0 for a local write, and
+	// for an entry that this node has restored from its Store.
 	Hops int
 
-	// NodeID identifies the node that wrote the entry.
+	// NodeID identifies the node that wrote the entry, even if another node has since restored the entry from its Store.
 	NodeID NodeID
 
 	// Age is the time since the entry was written. It is accumulated by the nodes that forward the entry, so it is

@@ -29,7 +29,7 @@ func (l *loop) show(changes []core.Change, now core.Now) {
 	seen := changes // an element with a nil Record stands for a change that readers do not see
 	isCopy := false
 	for i, c := range changes {
-		c, unhidden := l.hider.Note(c)
+		c, unhidden := l.hider.Note(l.withWriter(c))
 		switch {
 		case c.Record == nil:
 		case l.g.commands.trackers.isEmpty():
@@ -58,6 +58,20 @@ func (l *loop) show(changes []core.Change, now core.Now) {
 	}
 
 	l.subscriptions.StartWorkers()
+}
+
+// withWriter returns c, with the writer of the entry if c is the expiry of an entry that another node has restored. The core keeps
+// no writer in an expired record, so the event would otherwise name the node that has restored the entry.
+func (l *loop) withWriter(c core.Change) core.Change {
+	if c.Kind != core.Expired {
+		return c
+	}
+	if old := l.g.records.Get(c.Record.Key()); old != nil && old.Stamp() == c.Record.Stamp() && old.Writer().Node != c.Record.Node {
+		body := c.Record.Body()
+		body.Author = old.Writer()
+		c.Record = c.Record.WithBody(body)
+	}
+	return c
 }
 
 // showTrackedChange is like showChange, but also tells the trackers of Views what the event for c does not. The argument

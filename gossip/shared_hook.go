@@ -122,13 +122,12 @@ func (h host) Incarnation(id uint64) uint64 {
 	return incarnation
 }
 
-func (h host) Writer(key string) (id, incarnation uint64, isUnchecked bool) {
+func (h host) Writer(key string) (incarnation uint64, isUnchecked bool) {
 	rec := h.g.publishedRecord(key)
 	if rec == nil {
-		return 0, 0, false
+		return 0, false
 	}
-	writer := rec.Writer()
-	return writer.Node, h.g.liveness.LatestIncarnation(writer), rec.From == core.FromBase && h.g.snapshot.Load().firstLinkAt == 0
+	return h.g.liveness.LatestIncarnation(rec.Writer()), rec.From == core.FromBase && h.g.snapshot.Load().firstLinkAt == 0
 }
 
 func (h host) Pauses() hook.Pauses {

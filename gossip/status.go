@@ -237,7 +237,7 @@ type Explanation struct {
 	Pending bool
 
 	Incarnation uint64        // the incarnation of the node that wrote the entry
-	Seq         uint64        // the write's sequence number within that incarnation
+	Seq         uint64        // the write's sequence number within that incarnation; 0 if another node has restored the entry
 	Logical     int32         // logical clock component, which orders writes with the same Info.Stamp
 	Peer        Peer          // the peer that delivered the entry; zero for a local write or a closed link
 	Taken       time.Time     // when this node received the entry, on this node's clock
@@ -257,12 +257,16 @@ func (g *Gossip) Explain(key string) (Explanation, error) {
 	if rec == nil {
 		return Explanation{Key: key, Info: h.write.info(), Name: g.NodeName(h.write.node), Pending: true}, nil
 	}
+	incarnation, seq := rec.Incarnation, rec.Seq
+	if writer := rec.Writer(); writer.Node != rec.Node { // both numbers are those of the node that has restored the entry
+		incarnation, seq = writer.Incarnation, 0
+	}
 	return Explanation{
 		Key:         key,
 		Info:        g.makeInfo(rec, now),
 		Name:        g.NodeName(g.writerOf(rec)),
-		Incarnation: rec.Incarnation,
-		Seq:         rec.Seq,
+		Incarnation: incarnation,
+		Seq:         seq,
 		Logical:     rec.Stamp().Logical,
 		Peer:        g.linkPeer(rec.From),
 		Taken:       time.Unix(0, now.Wall).Add(time.Duration(rec.Taken - now.Mono)),

@@ -64,16 +64,37 @@ func (g *Gossip) submitVersion(c *command, at time.Time) error {
 
 // checkVersion returns an error wrapping ErrConfig if at cannot be a version. No later write could supersede a time at the end of
 // the timestamp range. The Unix epoch is normally a timestamp that was never set, but it is also the time of a new mock clock.
+//
+// A node whose clock has not been set cannot tell whether a version is in the future, and must still be able to load its data.
 func (g *Gossip) checkVersion(at time.Time) error {
 	const outOfRange = "version must be between the years 1970 and 2262"
-	switch {
+	switch now := g.latestWall(); {
 	case at.Unix() < 0, at.Unix() >= math.MaxInt64/int64(time.Second):
 		return fmt.Errorf("%w: %s", ErrConfig, outOfRange)
 	case at.UnixNano() == 0 && g.cfg.Clock.Now().UTC().Year() != 1970:
 		return fmt.Errorf("%w: %s, and after the Unix epoch; if it is the time of a new mock clock, advance that clock first",
 			ErrConfig, outOfRange)
+	case isFarAhead(at.UnixNano(), now) && g.isClockSet(now):
+		return fmt.Errorf("%w: version %s is more than a day ahead of this node's clock, which shows %s; "+
+			"pass the time at which the value was created, and check its unit and the clock",
+			ErrConfig, at.UTC().Format(time.RFC3339), time.Unix(0, now).UTC().Format(time.RFC3339))
 	}
 	return nil
+}
+
+// isFarAhead reports whether the time at is more than a day after now, which no time zone explains. Both are in Unix nanoseconds.
+func isFarAhead(at, now int64) bool { return at-now > int64(24*time.Hour) }
+
+// isClockSet reports whether the wall time now may be correct. A machine that has lost its time starts in 1970, or at another fixed
+// date. The incarnation reveals such a date, because it is at least the wall time at the start of each earlier run that is known.
+func (g *Gossip) isClockSet(now int64) bool {
+	return now >= core.FirstTime && !isFarAhead(int64(g.snapshot.Load().incarnation), now)
+}
+
+// latestWall returns the later of the node's wall time and its corrected wall time, in Unix nanoseconds. Either may be the true
+// one: of two nodes that disagree, the one that is ahead corrects its clock, even if the other clock is the wrong one.
+func (g *Gossip) latestWall() int64 {
+	return g.now().Wall + max(0, g.stamps.correction.Load())
 }
 
 // checkAge returns an error wrapping ErrExpired if an entry with the given timestamp and TTL has already expired.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -209,6 +210,36 @@ func TestSuffixWithColonHasNoFamily(t *testing.T) {
 		for _, k := range []gossip.Key[string]{victim, role.For("acme:eu:ann"), role.For("acme").For("eu").For("ann")} {
 			if got, err := k.Read(g); got != "viewer" || err != nil {
 				t.Errorf("Read of %v = %q, %v, want viewer", k, got, err)
+			}
+		}
+	})
+}
+
+func TestSetAllAppliesTheTTLOfItsKey(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, now := start(t, config(net, 1)), time.Now()
+		for _, isEphemeral := range []bool{false, true} {
+			session := gossip.NewKey("session", gossip.JSON[string](), &gossip.KeyOptions{TTL: time.Minute, Ephemeral: isEphemeral})
+			for _, tt := range []struct {
+				name        string
+				info        gossip.Info
+				want        time.Duration
+				isPlainOnly bool // an ephemeral key refuses the Info
+			}{
+				{name: "plain", want: time.Minute},
+				{name: "own TTL", info: gossip.Info{TTL: time.Hour}, want: time.Hour},
+				{name: "own expiry", info: gossip.Info{Expires: now.Add(time.Hour)}, want: time.Hour},
+				{name: "read, with its TTL cleared", info: gossip.Info{NodeID: 2, Expires: now.Add(time.Hour)}, want: time.Minute},
+				{name: "versioned", info: gossip.Info{Stamp: now.Add(-time.Second)}, want: time.Minute, isPlainOnly: true},
+				{name: "permanent", info: gossip.Info{TTL: math.MaxInt64}, isPlainOnly: true},
+			} {
+				if isEphemeral && tt.isPlainOnly {
+					continue
+				}
+				nodetest.Must(t, session.SetAll(t.Context(), g, maps.All(map[string]gossip.KeyInfo[string]{tt.name: {Info: tt.info}})))
+				if e, err := g.Explain(session.For(tt.name).String()); err != nil || e.Info.TTL != tt.want {
+					t.Errorf("%s, with Ephemeral %t: the TTL is %v, %v, want %v", tt.name, isEphemeral, e.Info.TTL, err, tt.want)
+				}
 			}
 		}
 	})

@@ -34,7 +34,7 @@ type Usage struct {
 
 // WriterUsage describes the live entries that one node wrote, in any of its incarnations.
 type WriterUsage struct {
-	NodeID NodeID // 0 for entries that were loaded from the Store and have not been republished yet
+	NodeID NodeID // see Info.NodeID
 	Name   string // see Gossip.NodeName
 	Infos  int    // number of entries
 	Bytes  int64  // their size, as counted for Limits.Bytes
@@ -108,9 +108,9 @@ func (g *Gossip) scanUsage() (u Usage) {
 		if isHidden {
 			u.Hidden++
 			u.HiddenBytes += size
-			hidden[NodeID(rec.Node)]++
+			hidden[g.writerOf(rec)]++
 		}
-		writers.add(NodeID(rec.Node), size)
+		writers.add(g.writerOf(rec), size)
 		prefixes.add(prefixOf(rec.Key()), size)
 		if len(prefixes) > maxPrefixes {
 			prefixes.dropSmallHalf()
@@ -208,7 +208,7 @@ func (u Usage) summary() (writers, prefixes string) {
 // topWriters lists the three nodes that wrote the most entries, with their entry counts.
 func (g *Gossip) topWriters() string {
 	written := make(map[NodeID]int)
-	g.eachEntry(func(rec *core.Record, _ bool) { written[NodeID(rec.Node)]++ })
+	g.eachEntry(func(rec *core.Record, _ bool) { written[g.writerOf(rec)]++ })
 	ranked := slices.SortedFunc(maps.Keys(written), func(a, b NodeID) int {
 		return cmp.Or(written[b]-written[a], cmp.Compare(a, b))
 	})

@@ -278,7 +278,7 @@ func (w *watcher[T]) lostLast() backends {
 	kept := make(backends)
 	for key, b := range w.read() {
 		age, isSuspected := suspected[b.descriptor]
-		_, incarnation, isUnchecked := hook.Of(w.g).Writer(key)
+		incarnation, isUnchecked := hook.Of(w.g).Writer(key)
 		writer, err := w.g.Explain(b.descriptor)
 		wasLostLast := isSuspected && age-latest < grace && err == nil && incarnation >= writer.Incarnation
 		if wasLostLast || isUnchecked && !b.local {
@@ -311,9 +311,6 @@ func (w *watcher[T]) read() backends {
 	w.mistake = nil
 	for suffix, info := range w.key.ReadFamily(w.g) {
 		key, writer := w.key.For(suffix).String(), info.NodeID
-		if id, _, _ := hook.Of(w.g).Writer(key); id != 0 && !info.Own {
-			writer = gossip.NodeID(id) // info.NodeID may only have restored the entry
-		}
 		b := backend{descriptor: gossip.MakeNodeIDKey(writer), local: writer == w.g.GetNodeID()}
 		if info.Err == nil {
 			// Read the descriptor first. Otherwise a writer that leaves in between would seem live without ever having had one.

@@ -58,10 +58,11 @@ func TestVerdictOfBusyPrefix(t *testing.T) {
 func TestVerdictOfBlockedVersion(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
-		for _, version := range []time.Time{time.Now().Add(time.Hour), time.Now()} {
-			if err := g.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: version}); err != nil {
-				t.Fatal(err)
-			}
+		if err := g.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: time.Now().Add(time.Hour)}); err != nil {
+			t.Fatal(err)
+		}
+		if err := g.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: time.Now()}); !errors.Is(err, gossip.ErrOldVersion) {
+			t.Fatalf("Put of an older version = %v, want ErrOldVersion", err)
 		}
 		wantDetail(t, g, "versioned writes that had no effect because the key has a timestamp in the future (1)")
 	})

@@ -258,9 +258,11 @@ func (h *handler) route(key string, self gossip.NodeID, nodes []*gossip.Gossip) 
 	w := &route{version: e.Seq ^ e.Incarnation<<32 ^ uint64(e.Info.NodeID)<<20, Hops: e.Info.Hops}
 	if nodes == nil {
 		switch hops := e.Info.Hops; {
-		case hops == 1:
+		case hops == 1 && e.Seq != 0:
 			w.steps = []step{{e.Info.NodeID, self, 1, false}}
 		case hops == 0 || e.Peer.NodeID == 0:
+		case e.Seq == 0: // the route begins at an unknown node that has restored the entry, and not at its writer
+			w.steps = []step{{e.Peer.NodeID, self, hops, false}}
 		default:
 			w.steps = []step{{e.Info.NodeID, e.Peer.NodeID, hops - 1, hops > 2}, {e.Peer.NodeID, self, hops, false}}
 		}
@@ -275,7 +277,7 @@ func (h *handler) route(key string, self gossip.NodeID, nodes []*gossip.Gossip) 
 		id := g.GetNodeID()
 		w.Of++
 		x, err := g.Explain(key)
-		if err != nil || x.Info.NodeID != e.Info.NodeID || x.Incarnation != e.Incarnation || x.Seq != e.Seq {
+		if err != nil || x.Info.NodeID != e.Info.NodeID || x.Incarnation != e.Incarnation || x.Seq != e.Seq || !x.Info.Stamp.Equal(e.Info.Stamp) {
 			w.without[id] = true
 			continue
 		}

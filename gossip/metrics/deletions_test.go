@@ -42,10 +42,11 @@ func TestTombstoneRetention(t *testing.T) {
 func TestVersionsBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := gossiptest.NewNode(t, nil)
-		for _, version := range []time.Time{time.Now().Add(time.Hour), time.Now()} {
-			if err := n.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: version}); err != nil {
-				t.Fatal(err)
-			}
+		if err := n.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: time.Now().Add(time.Hour)}); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: time.Now()}); !errors.Is(err, gossip.ErrOldVersion) {
+			t.Fatalf("Put of an older version = %v, want ErrOldVersion", err)
 		}
 		expect(t, metrics.New(n.Gossip, nil), map[string]float64{"grapevine_versions_blocked_total": 1})
 	})

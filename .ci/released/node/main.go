@@ -188,7 +188,7 @@ func write(g *gossip.Gossip, dials *gate) error {
 		case len(f) == 3 && f[0] == "import":
 			err = g.Put(ctx, f[1], []byte(f[2]), &gossip.WriteOptions{Version: past.Version, Repair: true})
 		case len(f) == 3 && f[0] == "spoil":
-			err = g.Put(ctx, f[1], []byte(f[2]), &gossip.WriteOptions{Version: time.Now().AddDate(50, 0, 0), NoWait: true})
+			err = g.Put(ctx, f[1], []byte(f[2]), &gossip.WriteOptions{Version: time.Now().Add(20 * time.Hour), NoWait: true})
 		case len(f) == 3 && f[0] == "repair":
 			repair(g, f[1], f[2])
 		case len(f) == 3 && f[0] == "announce":

@@ -22,6 +22,9 @@ const (
 	day  = 24 * hour
 )
 
+// mistakenLead is how far ahead a mistaken version is: almost the most that a node accepts, and 57 scaled days.
+const mistakenLead = 23 * time.Hour
+
 // absent is the value that cluster.get returns for a key without a live entry.
 const absent = ""
 

@@ -34,7 +34,7 @@ func TestRepairOnManualClock(t *testing.T) {
 				}
 			}
 			repair("healthy")
-			if err := nodes[0].Put(ctx, spoiled, []byte("wrong"), &gossip.WriteOptions{Version: clk.Now().AddDate(50, 0, 0)}); err != nil {
+			if err := nodes[0].Put(ctx, spoiled, []byte("wrong"), &gossip.WriteOptions{Version: clk.Now().Add(mistakenLead)}); err != nil {
 				t.Fatal(err)
 			}
 			repair(spoiled)

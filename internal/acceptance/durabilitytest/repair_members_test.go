@@ -45,7 +45,7 @@ func dialingOnly(_ int, cfg *gossip.Config) { cfg.DialOnly = true }
 func (c *cluster) spoil(n int) (keys []string) {
 	for i := range n {
 		keys = append(keys, fmt.Sprintf("config:%04d", i))
-		c.must(c.App(0).Put(c.Context(), keys[i], []byte("wrong"), &gossip.WriteOptions{Version: time.Now().AddDate(50, 0, 0)}))
+		c.must(c.App(0).Put(c.Context(), keys[i], []byte("wrong"), &gossip.WriteOptions{Version: time.Now().Add(mistakenLead)}))
 	}
 	c.RunFor(3 * time.Second)
 	return keys
@@ -237,7 +237,7 @@ func TestRepairOnOneNode(t *testing.T) {
 func TestRepairBeforeTheWrongValueArrives(t *testing.T) {
 	runRepair(t, 3, func(c *cluster) {
 		c.inject(fault.Fault{Kind: fault.Slow, Nodes: []int{2}, Amount: 100, For: 5 * time.Second})
-		c.must(c.App(0).Put(c.Context(), spoiled, []byte("wrong"), &gossip.WriteOptions{Version: time.Now().AddDate(50, 0, 0)}))
+		c.must(c.App(0).Put(c.Context(), spoiled, []byte("wrong"), &gossip.WriteOptions{Version: time.Now().Add(mistakenLead)}))
 		c.must(c.repair(2, spoiled, "right", 0))
 		c.wantLasting("right", spoiled)
 	})

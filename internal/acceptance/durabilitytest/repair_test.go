@@ -12,6 +12,14 @@ import (
 
 const blockedVersion = "versioned write had no effect"
 
+// putBlocked writes key on node i with the current time as its version, which a timestamp in the future must block.
+func (c *cluster) putBlocked(i int, key, value string) {
+	err := c.App(i).Put(c.Context(), key, []byte(value), &gossip.WriteOptions{Version: time.Now()})
+	if !errors.Is(err, gossip.ErrOldVersion) {
+		c.Errorf("Put(%s) on n%d = %v, want ErrOldVersion", key, i, err)
+	}
+}
+
 // wantPastStamp checks that the timestamp of key is at most the current time on all nodes.
 func (c *cluster) wantPastStamp(key string) {
 	for i := range c.Len() {
@@ -21,7 +29,7 @@ func (c *cluster) wantPastStamp(key string) {
 	}
 }
 
-// A key gets a version 50 years ahead. Whatever the operator has tried first, correct versions are reported as blocked until
+// A key gets a version that is far ahead. Whatever the operator has tried first, correct versions are reported as blocked until
 // the key is repaired, and take effect from then on.
 func TestRepairOfVersionFromTheFuture(t *testing.T) {
 	if testing.Short() {
@@ -36,12 +44,12 @@ func TestRepairOfVersionFromTheFuture(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, 3, func(c *cluster) {
-				c.putAt(0, key, "wrong", time.Now().AddDate(50, 0, 0))
+				c.putAt(0, key, "wrong", time.Now().Add(mistakenLead))
 				c.RunFor(hour)
 				try(c)
 				c.RunFor(hour)
 				before := c.get(0, key)
-				c.putAt(0, key, "blocked", time.Now())
+				c.putBlocked(0, key, "blocked")
 				c.RunFor(hour)
 				c.want(key, before)
 				if n, lines := c.App(0).Stats().VersionsBlocked, c.logs[0].Count(blockedVersion); n != 1 || lines != 1 {
@@ -76,7 +84,7 @@ func TestRepairOfVersionFromTheFuture(t *testing.T) {
 func TestRepairWaitsForAbsentNode(t *testing.T) {
 	const key = "config:row"
 	run(t, 3, func(c *cluster) {
-		c.putAt(2, key, "wrong", time.Now().AddDate(50, 0, 0))
+		c.putAt(2, key, "wrong", time.Now().Add(mistakenLead))
 		c.RunFor(hour)
 		c.stop(2)
 		c.delete(0, key)
@@ -106,7 +114,7 @@ func TestRepairChangesNothingElse(t *testing.T) {
 		c.RunFor(hour)
 		c.want(key, absent)
 
-		c.putAt(0, key, "wrong", began.AddDate(50, 0, 0))
+		c.putAt(0, key, "wrong", began.Add(mistakenLead))
 		for _, tt := range []struct {
 			value []byte
 			opts  gossip.WriteOptions
@@ -131,7 +139,7 @@ func TestRepairChangesNothingElse(t *testing.T) {
 func TestRepairReportsConcurrentWrite(t *testing.T) {
 	const key = "config:row"
 	run(t, 2, func(c *cluster) {
-		c.putAt(0, key, "wrong", time.Now().AddDate(50, 0, 0))
+		c.putAt(0, key, "wrong", time.Now().Add(mistakenLead))
 		other := c.App(1)
 		c.RunFor(hour)
 		c.whenAbsent(1, key, func() { _ = other.AddInfo(key, []byte("concurrent"), 0) })
@@ -150,13 +158,14 @@ func TestVersionBlockedByOwnClock(t *testing.T) {
 		c.Faults(fault.Fault{Kind: fault.Clock, At: c.Now(), For: hour, Nodes: []int{0}, Amount: (10 * hour).Seconds()})
 		c.RunFor(hour / 2)
 		c.put(0, key, "early")
-		for _, want := range []string{"early", "updated"} {
-			c.RunFor(6 * hour)
-			c.putAt(0, key, "updated", time.Now())
-			c.want(key, want)
-			if n := c.App(0).Stats().VersionsBlocked; n != 1 {
-				c.Errorf("VersionsBlocked = %d, want 1", n)
-			}
+		c.RunFor(6 * hour)
+		c.putBlocked(0, key, "updated")
+		c.want(key, "early")
+		c.RunFor(6 * hour)
+		c.putAt(0, key, "updated", time.Now())
+		c.want(key, "updated")
+		if n := c.App(0).Stats().VersionsBlocked; n != 1 {
+			c.Errorf("VersionsBlocked = %d, want 1", n)
 		}
 	})
 }
@@ -165,7 +174,7 @@ func TestVersionBlockedByOwnClock(t *testing.T) {
 func TestFutureVersionIsLoggedWithItsWriter(t *testing.T) {
 	run(t, 3, func(c *cluster) {
 		c.stop(2)
-		c.putAt(0, "row", "wrong", time.Now().AddDate(50, 0, 0))
+		c.putAt(0, "row", "wrong", time.Now().Add(mistakenLead))
 		c.RunFor(hour)
 		c.Crash(0)
 		c.start(2)

@@ -2,6 +2,7 @@ package durabilitytest
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -35,8 +36,7 @@ func TestRepairBesideWrittenDescriptor(t *testing.T) {
 // importValue sets Repair only if a write without it was blocked, so that a healthy key needs no roll call.
 func importValue(ctx context.Context, g *gossip.Gossip, key, value string) error {
 	opts := &gossip.WriteOptions{Version: time.Now()}
-	before := g.Stats().VersionsBlocked
-	if err := g.Put(ctx, key, []byte(value), opts); err != nil || g.Stats().VersionsBlocked == before {
+	if err := g.Put(ctx, key, []byte(value), opts); !errors.Is(err, gossip.ErrOldVersion) {
 		return err
 	}
 	opts.Repair = true
@@ -55,7 +55,7 @@ func TestRepairOfHealthyKey(t *testing.T) {
 				}
 				c.spoil(1)
 				c.must(write(spoiled, "right"))
-				c.must(c.App(0).Delete(c.Context(), "config:deleted", &gossip.WriteOptions{Version: time.Now().AddDate(50, 0, 0)}))
+				c.must(c.App(0).Delete(c.Context(), "config:deleted", &gossip.WriteOptions{Version: time.Now().Add(mistakenLead)}))
 				c.must(write("config:deleted", "right"))
 
 				c.inject(fault.Fault{Kind: kind, Nodes: []int{2}, For: 20 * time.Second})

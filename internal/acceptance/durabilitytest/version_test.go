@@ -103,7 +103,7 @@ func TestImportLosesToNewerWriteAcrossPartition(t *testing.T) {
 // The tombstone has a timestamp in the future, because it replaced a value from a node with a wrong clock.
 func TestWriteOverFutureTombstoneSurvivesRestart(t *testing.T) {
 	run(t, 2, func(c *cluster) {
-		c.putAt(0, "config:k", "wrong", time.Now().AddDate(1, 0, 0))
+		c.putAt(0, "config:k", "wrong", time.Now().Add(mistakenLead))
 		c.RunFor(hour)
 		c.delete(0, "config:k")
 		c.RunFor(30 * hour)

@@ -56,7 +56,7 @@ func TestReportTellsWhatWritesDid(t *testing.T) {
 			put(s, m, "a", gossip.WriteOptions{Version: time.Now(), Repair: true})
 		}},
 		{"repair", "k = 'b'\n  earlier", "queued", func(s *gossiptest.Sim, m *market) {
-			put(s, m, "a", gossip.WriteOptions{Version: time.Now().AddDate(1, 0, 0)})
+			put(s, m, "a", gossip.WriteOptions{Version: time.Now().Add(time.Hour)})
 			put(s, m, "b", gossip.WriteOptions{Version: time.Now(), Repair: true})
 		}},
 		{"not awaited", "k = 'a'\n", "queued", func(s *gossiptest.Sim, m *market) { put(s, m, "a", gossip.WriteOptions{NoWait: true}) }},

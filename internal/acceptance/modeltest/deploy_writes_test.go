@@ -181,7 +181,7 @@ func (f *fleet) repair(r *rand.Rand) {
 	}
 	key := fmt.Sprint(entryPrefix, "repaired:", len(f.facts))
 	f.logf("%v writes %s with a version in the future, and %v repairs it", from.pod, key, by.pod)
-	if f.writeBy(putWay(&gossip.WriteOptions{Version: time.Now().Add(longTTL)}), from.pod, key, 1) == nil {
+	if f.writeBy(putWay(&gossip.WriteOptions{Version: time.Now().Add(20 * time.Hour)}), from.pod, key, 1) == nil {
 		return
 	}
 	f.converge()

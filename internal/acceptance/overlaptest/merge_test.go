@@ -254,8 +254,8 @@ func TestOtherSettings(t *testing.T) {
 	}
 }
 
-// farFuture is a version that only a repair can replace.
-var farFuture = time.Date(2040, 1, 1, 0, 0, 0, 0, time.UTC)
+// farFuture is a version that only a repair can replace. It is less than a day after the start of a bubble, so nodes accept it.
+var farFuture = time.Date(2000, 1, 1, 23, 0, 0, 0, time.UTC)
 
 // TestOldProcessUndoesNoDeletion lets the new process delete a key. The old one, which has been idle, then writes other keys.
 func TestOldProcessUndoesNoDeletion(t *testing.T) {

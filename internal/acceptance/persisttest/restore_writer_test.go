@@ -203,10 +203,10 @@ func TestVersionWhenRestoredEntriesGo(t *testing.T) {
 	})
 }
 
-// TestUpdateAgreesWithViewAfterRestore checks that Update finds a restored entry exactly if its view shows it. A total must survive
-// a restart of all nodes, and a claim of a writer that has gone must not, or nobody could ever take it over.
-func TestUpdateAgreesWithViewAfterRestore(t *testing.T) {
-	for skipGone, want := range map[bool]string{false: "up again", true: " again"} {
+// TestUpdateFindsRestoredEntry checks that a total survives a restart of all nodes, even in a view that omits it. Get still tells
+// the function that the writer has gone, or nobody could ever take over a claim.
+func TestUpdateFindsRestoredEntry(t *testing.T) {
+	for skipGone, want := range map[bool]string{false: "up again, shown: true", true: "up again, shown: false"} {
 		gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 			c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *backend {
 				return startBackendWith(h, &gossip.ViewOptions[string]{SkipGone: skipGone})
@@ -218,7 +218,10 @@ func TestUpdateAgreesWithViewAfterRestore(t *testing.T) {
 			s.RunFor(time.Minute)
 
 			got, err := c.Ask(0, func(b *backend) (any, error) {
-				err := b.view.Update(s.Context(), "a", func(old string, _ bool) (string, error) { return old + " again", nil })
+				err := b.view.Update(s.Context(), "a", func(old string, _ bool) (string, error) {
+					_, isShown := b.view.Get("a")
+					return fmt.Sprint(old, " again, shown: ", isShown), nil
+				})
 				value, _ := b.view.Get("a")
 				return value, err
 			})
@@ -227,4 +230,60 @@ func TestUpdateAgreesWithViewAfterRestore(t *testing.T) {
 			}
 		})
 	}
+}
+
+// TestRestoredEntryNamesItsWriter restarts all nodes twice, so that host 0 restores the entries of host 1 before that host returns.
+// Every call that names a writer must name host 1, to which a program may address a call.
+func TestRestoredEntryNamesItsWriter(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 2, startPod)
+		onPod(s, c, 1, func(ctx context.Context, n *grapevine.Node) error {
+			return n.Put(ctx, "upload:7", make([]byte, 10_000), &gossip.WriteOptions{TTL: 5 * time.Minute})
+		})
+		s.RunFor(10 * time.Second)
+		writer := c.App(1).Status()
+		wantWriter := func(i int) {
+			s.Helper()
+			n := c.App(i)
+			e, err := n.Explain("upload:7")
+			isWriterRun := e.Incarnation == writer.Incarnation || e.Incarnation == c.App(1).Status().Incarnation
+			if err != nil || e.Info.NodeID != writer.NodeID || e.Info.Own || !isWriterRun {
+				s.Errorf("host %d explains node %d, incarnation %d, Own %t, %v; want node %d, incarnation %d, and not Own",
+					i, e.Info.NodeID, e.Incarnation, e.Info.Own, err, writer.NodeID, writer.Incarnation)
+			}
+			if got := n.Usage().Writers[0].NodeID; got != writer.NodeID {
+				s.Errorf("the largest writer on host %d is node %d, want %d", i, got, writer.NodeID)
+			}
+		}
+
+		for range 2 { // the second round restores an entry that has been republished
+			c.Crash(0)
+			c.Crash(1)
+			c.Start(0)
+			s.RunFor(30 * time.Second)
+			wantWriter(0)
+			c.Start(1)
+			s.RunFor(30 * time.Second)
+			wantWriter(0)
+			wantWriter(1)
+		}
+
+		got, err := c.Ask(0, func(n *grapevine.Node) (any, error) {
+			events, err := n.Watch(s.Context(), "upload:", nil)
+			if err != nil {
+				return nil, err
+			}
+			var writers []gossip.NodeID
+			for e := range events {
+				writers = append(writers, e.Info.NodeID)
+				if e.Kind == gossip.Expired {
+					break
+				}
+			}
+			return fmt.Sprint(writers), nil
+		})
+		if want := fmt.Sprint([]gossip.NodeID{writer.NodeID, writer.NodeID}); got != want || err != nil {
+			s.Errorf("the replay and the expiry name the nodes %v, %v; want %v", got, err, want)
+		}
+	})
 }

@@ -113,11 +113,10 @@ type Host interface {
 	// Incarnation returns the incarnation of a member, or 0 if the member is unknown, has left or has failed.
 	Incarnation(id uint64) uint64
 
-	// Writer returns the ID and the latest incarnation of the process that wrote the live entry under key, or zeros if there is
-	// no such entry. Unlike Info.NodeID, it does not name a node that has only restored the entry. The result isUnchecked says
-	// that this node has restored the entry, and has not had a link over which it could learn whether that process has stopped.
-	// Writer does not see pending writes.
-	Writer(key string) (id, incarnation uint64, isUnchecked bool)
+	// Writer returns the latest incarnation of the process that wrote the live entry under key, or 0 if there is no such entry.
+	// The result isUnchecked says that this node has restored the entry, and has not had a link over which it could learn
+	// whether that process has stopped. Writer does not see pending writes.
+	Writer(key string) (incarnation uint64, isUnchecked bool)
 
 	// IsDeparting reports whether a member has begun to drain, or has left, within the last minute.
 	IsDeparting(id uint64) bool
