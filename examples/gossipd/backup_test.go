@@ -26,7 +26,7 @@ func TestBackup(t *testing.T) {
 	}
 	values := map[string]string{"color": "ro\u0302t\r\n\x00 \U0001f377", "empty": "", "raw": "\xff\x00", "line\nbreak": "x"}
 	for key, value := range values {
-		run(first, value, "", "put", key, "-")
+		run(first, value, "", "put", key, "--file=-")
 	}
 	run(first, "", "", "put", "lease", "x", "--ttl=1h")
 	run(first, "", "", "put", "--default", "size", "1")
@@ -238,18 +238,18 @@ func TestCommandsBeforeCatchUp(t *testing.T) {
 	p.want("written: 1", "import", backup)
 }
 
-// TestImportFuture checks that a timestamp in the future is reported, and that importing it again does not undo a
+// TestImportFuture checks that a timestamp in the future is kept and reported, and that importing it again does not undo a
 // later write.
 func TestImportFuture(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
 	p.start()
-	year := func(n int) string { return time.Now().AddDate(n, 0, 0).Format(time.RFC3339) }
-	written, expires := year(1), year(2)
+	hours := func(n time.Duration) string { return time.Now().Add(n * time.Hour).Format(time.RFC3339) }
+	written, expires := hours(9), hours(18)
 	backup := write(t, t.TempDir(), "backup", `{"key":"k","text":"1","written":"`+written+`","expires":"`+expires+`"}
 {"key":"old","text":"1","written":"2020-01-01T00:00:00Z"}
 {"infos":2}`)
-	p.want(`for 1 key with a "written" time in the future`, "import", backup)
+	p.want(`1 key with a "written" time in the future`, "import", backup)
 	p.want(`"expires":"`+expires+`"`, "export", "k")
 	p.want(`"written":"`+time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC).Local().Format(time.RFC3339)+`"`, "export", "old")
 	p.want("", "put", "k", "2")
@@ -267,7 +267,7 @@ func TestRepair(t *testing.T) {
 		line := fmt.Sprintf(`{"key":"k","text":%q,"written":%q}`, value, written.Format(time.RFC3339Nano))
 		return write(t, t.TempDir(), "backup", line+"\n"+`{"infos":1}`)
 	}
-	p.want("written: 1", "import", backup("wrong", time.Now().AddDate(1, 0, 0)))
+	p.want("written: 1", "import", backup("wrong", time.Now().Add(9*time.Hour)))
 	p.want("", "put", "k", "plain") // inherits the timestamp
 	p.want(`Skipped 1 key whose timestamp in the cluster is in the future`, "import", backup("correct", time.Now()))
 	p.want("plain", "get", "k")
@@ -281,4 +281,21 @@ func TestRepair(t *testing.T) {
 	p.want("repaired", "get", "k")
 	p.want("written: 1", "import", backup("correct", time.Now()))
 	p.want("correct", "get", "k")
+}
+
+// A store keeps the bans even if the node has lost all of its keys.
+func TestExportOfOnlyBansFails(t *testing.T) {
+	api := startNode(t, gossip.Config{})
+	if _, err := gossipd(t, api, "", "bar", "stolen", "it was stolen"); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := gossipd(t, api, "", "export"); !strings.Contains(errorText(err), "only bans") || !strings.Contains(out, "it was stolen") {
+		t.Errorf("gossipd export prints %q, %v, want the ban and an error", out, err)
+	}
+	if _, err := gossipd(t, api, "", "put", "color", "red"); err != nil {
+		t.Fatal(err)
+	}
+	if out, err := gossipd(t, api, "", "export", "--allow-partitioned"); err != nil || !strings.HasSuffix(out, `{"infos":2}`+"\n") {
+		t.Errorf("gossipd export prints %q, %v, want two entries", out, err)
+	}
 }

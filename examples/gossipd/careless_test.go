@@ -109,10 +109,10 @@ func TestOversizedFiles(t *testing.T) {
 		{run + "--tls-ca=FILE --tls-cert=FILE --tls-key=FILE", "exceeds the limit of 1048576 bytes"},
 		{run + "--max-bytes=1MiB --store=STORE", filepath.Base(chunk) + ": the file is too large (the limit is 128MiB)"},
 		{"watch --topic=t --position-file=FILE", "the limit is 1MiB): check --position-file"},
-		{"put k @FILE", "--max-value"},
-		{"hold k @FILE", "the limit for a held key"},
-		{"event t @FILE", "the limit is 65536"},
-		{"meta --set=@FILE", "the limit is 4096"},
+		{"put k --file=FILE", "--max-value"},
+		{"hold k --file=FILE", "the limit for a held key"},
+		{"event t --file=FILE", "the limit is 65536"},
+		{"meta --file=FILE", "the limit is 4096"},
 		{"import FILE", "the line is longer than"},
 	} {
 		args := strings.Fields(c.args)

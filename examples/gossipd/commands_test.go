@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"net/http"
 	"os"
 	"strconv"
@@ -26,10 +27,10 @@ func TestCommands(t *testing.T) {
 		{args: "check --json", want: `"ready":true`},
 		{args: "put color red"},
 		{args: "get color", want: "red"},
-		{args: "put color -", in: "two\nlines"},
+		{args: "put color --file -", in: "two\nlines"},
 		{args: "get color", want: "two\nlines"},
 		{args: "get color --json", want: `{"key":"color","text":"two\nlines","raw_bytes":"dHdvCmxpbmVz",`},
-		{args: "put raw - --ttl 1h", in: "\xff\x00"},
+		{args: "put raw --file - --ttl 1h", in: "\xff\x00"},
 		{args: "list", want: "KEY     VALUE          EXPIRES     WRITTEN BY\ncolor   \"two\\nlines\"   never       web-1\nraw     (2 bytes)      in 1h0m0s   web-1\n"},
 		{args: "list c --json", want: `[{"key":"color",`},
 		{args: "list nothing --json", want: "[]\n"},
@@ -76,15 +77,15 @@ func TestCommands(t *testing.T) {
 		{args: "check --wait -1s", want: "ready\n"},
 		{args: "put node:1 x", err: "the key is reserved for internal use"},
 		{args: "delete sentinel", err: "the key is reserved for internal use"},
-		{args: "put big -", in: strings.Repeat("x", 1<<20+1), err: "exceed the limit of 1048576: use a smaller value, or start all nodes with a larger --max-value"},
+		{args: "put big --file -", in: strings.Repeat("x", 1<<20+1), err: "exceed the limit of 1048576: use a smaller value, or start all nodes with a larger --max-value"},
 		{args: "get big", err: "no such key"},
-		{args: "put home @home"}, // there is no such file
+		{args: "put home @home"},
 		{args: "get home", want: "@home"},
-		{args: "put home @.", err: isDirectory.Error()},
+		{args: "put home --file .", err: isDirectory.Error()},
 		{args: "import .", err: isDirectory.Error()},
-		{args: "put home -", in: "@away"},
+		{args: "put home --file -", in: "@away"},
 		{args: "get home", want: "@away"},
-		{args: "put color", err: "usage: gossipd put KEY VALUE"},
+		{args: "put color", err: "usage: gossipd put KEY {VALUE | --file FILE}"},
 		{args: "putt color red", err: `unknown command "putt"`},
 		{args: "rm color", err: `unknown command "rm": did you mean delete?`},
 		{args: "list --jsno", err: `see "gossipd list --help"`},
@@ -132,24 +133,38 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestPutMissingFile passes @NAME to put when no such file exists. If NAME looks like a path, put must fail and
-// leave the key unchanged. Otherwise it stores the text literally.
-func TestPutMissingFile(t *testing.T) {
-	t.Parallel()
-	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
-	p.start()
-	p.want("", "put", "cert", "good")
-	for _, path := range []string{t.TempDir() + "/cert", "cert.pem", "../node"} {
-		_, missing := os.Open(path)
-		out, code := p.run("put", "cert", "@"+path)
-		if code != 1 || !strings.Contains(out, missing.Error()) || !strings.Contains(out, `pipe it to "gossipd put KEY -"`) {
-			t.Errorf("put cert @%s: exit status %d, %q, want 1 and how to write the text itself", path, code, out)
+// TestPutStoresWhatWasMeant checks that neither the files in the working directory nor standard input affect a literal value, and
+// that a command which fails leaves the key unchanged.
+func TestPutStoresWhatWasMeant(t *testing.T) {
+	api, dir := startNode(t, gossip.Config{}), t.TempDir()
+	write(t, dir, "ops", "from the file")
+	t.Chdir(dir)
+	_, missing := os.Open("motd")
+	for _, c := range []struct{ args, want, err string }{
+		{args: "put k @ops", want: "@ops"},
+		{args: "put -- k @motd", want: "@motd"},
+		{args: "put k @./cert.pem", want: "@./cert.pem"},
+		{args: "put k -- -", want: "-"},
+		{args: "put k --file -", want: "from the pipe"},
+		{args: "put -- k -", want: "-"},
+		{args: "put k --file ops", want: "from the file"},
+		{args: "put k --file motd", err: missing.Error()},
+		{args: "put k --file=", err: "--file: open"},
+		{args: "put k v --file ops", err: "not both"},
+		{args: "put k -", err: "use --file -"},
+		{args: "put k - --", err: "use --file -"},
+		{args: "hold k -", err: "use --file -"},
+		{args: "event k -", err: "use --file -"},
+		{args: "meta --set -", err: "use --file -"},
+	} {
+		_, err := gossipd(t, api, "from the pipe", strings.Fields(c.args)...)
+		if (err == nil) != (c.err == "") || !strings.Contains(errorText(err), c.err) {
+			t.Errorf("gossipd %s = %v, want the error %q", c.args, err, c.err)
 		}
-	}
-	p.want("good", "get", "cert")
-	for _, text := range []string{"@daily", "@every 1.5h", "@platform/team"} {
-		p.want("storing the literal value "+text, "put", "cert", text)
-		p.want(text, "get", "cert")
+		want := cmp.Or(c.want, "from the file")
+		if got, err := gossipd(t, api, "", "get", "k"); got != want || err != nil {
+			t.Errorf("after gossipd %s, the value is %q, %v, want %q", c.args, got, err, want)
+		}
 	}
 }
 

@@ -19,7 +19,7 @@ func TestHoldCommand(t *testing.T) {
 	a.want("ready", "check", "--wait=30s")
 	changes := a.follow("watch")
 	for signal, code := range map[os.Signal]int{syscall.SIGTERM: 0, os.Kill: -1} {
-		cmd := command(t, "hold", "k", "-", a.api)
+		cmd := command(t, "hold", "k", "--file=-", a.api)
 		cmd.Stdin = strings.NewReader("up")
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)

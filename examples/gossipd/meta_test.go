@@ -36,7 +36,7 @@ func TestMetaCommand(t *testing.T) {
 	}
 	a.want(`"\x1b[2Jred\n"`+"\n", "members")
 	for args, want := range map[string]string{
-		"meta b": "no member", "meta a --set=x": "only its own", "meta --set=@/none": `"gossipd meta --set -"`,
+		"meta b": "no member", "meta a --set=x": "only its own", "meta --file=/none": "--file: open",
 		"meta --set=" + strings.Repeat("x", 4097): "the limit is 4096",
 	} {
 		if out, code := a.run(strings.Fields(args)...); code != 1 || !strings.Contains(out, want) {

@@ -261,13 +261,15 @@ paths:
       description: The command `gossipd import --help` describes the lines.
       parameters:
         - $ref: "#/components/parameters/prefix"
+        - $ref: "#/components/parameters/allow_partitioned"
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/x-ndjson: {schema: {type: object}}}
         "503":
           $ref: "#/components/responses/Failure"
-          description: The node may be missing keys, or is behind its peers.
+          description: The node may be missing keys, is behind its peers, or is cut off from other nodes.
         default: {$ref: "#/components/responses/Failure"}
     put:
       operationId: import
@@ -795,6 +797,11 @@ components:
       in: query
       schema: {type: boolean}
       description: Allow an empty prefix, which deletes all keys.
+    allow_partitioned:
+      name: allow_partitioned
+      in: query
+      schema: {type: boolean}
+      description: Export even if the node is cut off from other nodes, which may have newer keys.
     cost:
       name: cost
       in: query

@@ -46,7 +46,7 @@ func TestSignalKillsCommands(t *testing.T) {
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
 	p.start()
 	absent := "--api=unix:" + testenv.SocketDir(t) + "/api"
-	for args, api := range map[string]string{"put color -": p.api, "import": p.api, "check --wait=1m": absent} {
+	for args, api := range map[string]string{"put color --file=-": p.api, "import": p.api, "check --wait=1m": absent} {
 		cmd := command(t, append(strings.Fields(args), api)...)
 		in, err := cmd.StdinPipe()
 		if err != nil {

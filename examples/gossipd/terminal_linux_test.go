@@ -22,7 +22,7 @@ func TestTerminal(t *testing.T) {
 	terminal.SetReadDeadline(time.Now().Add(time.Minute))
 	echo := bufio.NewReader(terminal)
 	for _, value := range []string{"blue\n", "red"} {
-		if _, err := gossipd(t, api, value, "put", "color", "-"); err != nil {
+		if _, err := gossipd(t, api, value, "put", "color", "--file=-"); err != nil {
 			t.Fatal(err)
 		}
 		root := cli.NewCommand("test")

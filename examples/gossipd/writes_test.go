@@ -252,7 +252,7 @@ func TestLimits(t *testing.T) {
 		bytes int
 		want  string
 	}{{5 << 20, ""}, {5<<20 + 1, "too large"}} {
-		put := command(t, "put", "config:big", "-", a.api)
+		put := command(t, "put", "config:big", "--file=-", a.api)
 		put.Stdin = strings.NewReader(strings.Repeat("x", c.bytes))
 		if out, err := put.CombinedOutput(); !strings.Contains(string(out), c.want) || (err == nil) != (c.want == "") {
 			t.Errorf("put of %d bytes: %v, %q, want %q", c.bytes, err, out, c.want)

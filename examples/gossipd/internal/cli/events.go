@@ -20,23 +20,24 @@ import (
 
 func eventCommand(c *client) *cobra.Command {
 	var want ackFlags
+	var file valueFile
 	cmd := &cobra.Command{
-		Use:   "event TOPIC [PAYLOAD]",
+		Use:   "event TOPIC [PAYLOAD | --file FILE]",
 		Short: "Send an event to the watchers of a topic on all nodes",
 		Long: `Send an event to the watchers of a topic on all nodes. Watch a topic with "gossipd watch --topic TOPIC".
 
-TOPIC has up to 1,024 letters, digits and the characters . _ - / % + and ~. PAYLOAD has up to 64 KiB. As with
-"gossipd put", - stands for standard input and @FILE for the contents of a file. Without PAYLOAD, the event is empty, and
-standard input is not read.
+TOPIC has up to 1,024 letters, digits and the characters . _ - / % + and ~. The payload has up to 64 KiB. As with
+"gossipd put", PAYLOAD is literal, and --file reads the payload from a file or from standard input. Without either, the
+event is empty.
 
 The command returns as soon as this node has the event, and does not wait for watchers. With --replicas, it waits
 until that many directly connected peers have the event, so that it survives a crash of this node.`,
 		Example: `  gossipd event cache/flush
-  git rev-parse HEAD | gossipd event deploy -
+  git rev-parse HEAD | gossipd event deploy --file -
   gossipd event deploy v1.4.2 --replicas 2`,
-		Args: args(1, 2),
+		Args: file.args(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			payload, err := valueOf(cmd, append(args, "")[1])
+			payload, err := file.open(cmd, args[1:])
 			if err != nil {
 				return err
 			}
@@ -49,6 +50,7 @@ until that many directly connected peers have the event, so that it survives a c
 			return err
 		},
 	}
+	file.add(cmd, "payload")
 	cmd.Flags().Var(&want.replicas, "replicas", "wait until this `number` of connected peers have the event")
 	cmd.Flags().Var((*config.Duration)(&want.timeout), "timeout", "how long to wait (default 10s)")
 	return cmd

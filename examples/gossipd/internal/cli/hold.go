@@ -22,12 +22,13 @@ const holdRetryInterval = 200 * time.Millisecond
 func holdCommand(c *client) *cobra.Command {
 	ttl := api.DefaultHoldTTL
 	var reconnect bool
+	var file valueFile
 	cmd := &cobra.Command{
-		Use:   "hold KEY VALUE",
+		Use:   "hold KEY {VALUE | --file FILE}",
 		Short: "Set an ephemeral key, which exists for as long as this command runs",
 		Long: `Set an ephemeral key on all nodes, and keep it until this command exits or is killed. Use it to register a
-service or a worker. VALUE has up to 64 KiB. As with "gossipd put", - stands for standard input and @FILE for the
-contents of a file.
+service or a worker. The value has up to 64 KiB. As with "gossipd put", VALUE is literal, and --file reads the value
+from a file or from standard input.
 
 The command prints "held KEY" once this node has the key. If someone deletes or overwrites the key, it prints
 that, and "held KEY" again when the daemon has restored the value. A held key is not a lock: if several clients of
@@ -41,9 +42,9 @@ that is starting.`,
 		Example: `  gossipd hold --reconnect service:shop:10.0.0.5:9000 up &
   trap "kill $!" EXIT
   ./shop`,
-		Args: args(2, 2),
+		Args: file.args(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			value, err := readHeldValue(cmd, args[1])
+			value, err := readHeldValue(cmd, &file, args[1:])
 			if err != nil || cmd.Context().Err() != nil {
 				return err
 			}
@@ -52,17 +53,18 @@ that is starting.`,
 	}
 	cmd.Flags().Var((*config.Duration)(&ttl), "ttl", "how long the key may outlive a crash of the daemon or its machine")
 	cmd.Flags().BoolVar(&reconnect, "reconnect", false, "set the key again after the daemon has restarted")
+	file.add(cmd, "value")
 	return cmd
 }
 
-// readHeldValue returns the value for the VALUE argument of hold, or nil if the user interrupts the command first.
-func readHeldValue(cmd *cobra.Command, arg string) ([]byte, error) {
+// readHeldValue returns the value for hold, or nil if the user interrupts the command first.
+func readHeldValue(cmd *cobra.Command, file *valueFile, literal []string) ([]byte, error) {
 	// The command handles signals itself, and a signal does not interrupt a read from a terminal or a pipe. The
 	// goroutine is then left to end with the process.
 	var value []byte
 	done := make(chan error, 1)
 	go func() {
-		source, err := valueOf(cmd, arg)
+		source, err := file.open(cmd, literal)
 		if err == nil {
 			value, err = io.ReadAll(io.LimitReader(source, api.MaxHeldValue+1))
 			source.Close()

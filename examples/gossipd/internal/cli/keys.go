@@ -5,13 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"net/http"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -131,14 +128,14 @@ func putCommand(c *client) *cobra.Command {
 	var ttl time.Duration
 	var want ackFlags
 	var isDefault, repair, wantsRevision bool
+	var file valueFile
 	cmd := &cobra.Command{
-		Use:   "put KEY VALUE",
+		Use:   "put KEY {VALUE | --file FILE}",
 		Short: "Set a key on all nodes",
 		Long: `Set a key on all nodes.
 
-If VALUE is -, the value is read from standard input. If it is @FILE, the value is read from that file. A
-missing file is an error if the name looks like a path, such as @/etc/cert or @cert.pem. Otherwise the argument
-is used literally, with a warning. Put -- before a value that starts with a dash.
+VALUE is stored literally. Put -- before a value that starts with a dash. To store the contents of a file instead, use
+--file FILE, or --file - for standard input.
 
 Use --default to set default values from scripts. It never replaces a regular value, even one that has not
 reached this node yet. ("gossipd get KEY || gossipd put KEY VALUE" is not safe: if get fails for another reason,
@@ -160,15 +157,15 @@ then, the value is lost.
 --replicas waits until that many directly connected peers have the value in memory, so that it survives the loss
 of this node. It fails immediately if too few peers are connected. A failure does not undo the write.`,
 		Example: `  gossipd put color red
-  gossipd put logo @logo.png
+  gossipd put logo --file logo.png
   gossipd put --stored --replicas 2 config:color red
   gossipd put offset -- -5`,
-		Args: args(2, 2),
+		Args: file.args(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if isDefault && repair {
 				return errors.New("specify either --default or --repair, not both")
 			}
-			value, err := valueOf(cmd, args[1])
+			value, err := file.open(cmd, args[1:])
 			if err != nil {
 				return err
 			}
@@ -194,53 +191,11 @@ of this node. It fails immediately if too few peers are connected. A failure doe
 	cmd.Flags().Var((*config.Duration)(&ttl), "ttl", "time to live, such as 10m or 7d (default: never expires)")
 	cmd.Flags().BoolVar(&isDefault, "default", false, "set the key only if it has no value on any node")
 	cmd.Flags().BoolVar(&repair, "repair", false, "also reset the key's timestamp if it is in the future")
+	file.add(cmd, "value")
 	addPrintRevision(cmd, &wantsRevision)
 	want.add(cmd)
 	cmd.Flags().Lookup("timeout").Usage = "how long to wait for --replicas (default 10s), or for --repair alone (default 45s)"
 	return cmd
-}
-
-// valueOf returns the value for the VALUE argument of put: standard input for "-", the contents of a file for
-// "@FILE", and otherwise the argument itself.
-func valueOf(cmd *cobra.Command, arg string) (io.ReadCloser, error) {
-	if arg == "-" {
-		return io.NopCloser(cmd.InOrStdin()), nil
-	}
-	path, isFile := strings.CutPrefix(arg, "@")
-	if !isFile {
-		return io.NopCloser(strings.NewReader(arg)), nil
-	}
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) && isPath(path) {
-		usage := map[string]string{"put": "KEY", "hold": "KEY", "event": "TOPIC", "meta": "--set"}[cmd.Name()]
-		return nil, fmt.Errorf("%w: nothing was written. To store this text literally, pipe it to \"%s %s -\"",
-			err, cmd.CommandPath(), usage)
-	}
-	// A value such as @daily is meant literally. If there is no such file, store the argument itself.
-	if errors.Is(err, fs.ErrNotExist) {
-		cmd.PrintErrf("File %s does not exist; storing the literal value %s\n", api.Printable(path), api.Printable(arg))
-		return io.NopCloser(strings.NewReader(arg)), nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	return f, nil
-}
-
-// bodyOf returns the request body for a value. A value within the default limit is read first, so that a slow source
-// does not tie up the daemon's memory. The rest of a larger one is streamed, because the daemon may refuse it.
-func bodyOf(value io.Reader) (io.Reader, error) {
-	first, err := io.ReadAll(io.LimitReader(value, api.DefaultMaxValue+1))
-	if len(first) <= api.DefaultMaxValue {
-		return bytes.NewReader(first), err
-	}
-	return io.MultiReader(bytes.NewReader(first), value), err
-}
-
-// isPath reports whether text is almost certainly meant as a file path: it is absolute, starts with a dot, or has
-// an extension and no spaces. Text such as "platform/team" does not count.
-func isPath(text string) bool {
-	return filepath.IsAbs(text) || strings.HasPrefix(text, ".") || filepath.Ext(text) != "" && !strings.Contains(text, " ")
 }
 
 func deleteCommand(c *client) *cobra.Command {

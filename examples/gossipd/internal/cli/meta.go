@@ -17,6 +17,7 @@ import (
 
 func metaCommand(c *client) *cobra.Command {
 	var value string
+	var file valueFile
 	cmd := &cobra.Command{
 		Use:   "meta [NODE]",
 		Short: "Print the metadata of a member, or set that of this node",
@@ -24,8 +25,8 @@ func metaCommand(c *client) *cobra.Command {
 byte, except on a terminal, where binary data and control characters are quoted. "gossipd members" shows the
 metadata of all members.
 
---set replaces the metadata of this node with up to 4 KiB in any format. As with "gossipd put", - stands for
-standard input and @FILE for the contents of a file. An empty value removes the metadata.
+--set replaces the metadata of this node with up to 4 KiB in any format. The value is literal. To replace
+the metadata with the contents of a file or of standard input, use --file instead. An empty value removes the metadata.
 
 A node with a --store keeps the new metadata across restarts, until you change --meta or --meta-file of "gossipd
 run". A node without a store returns to those settings when it restarts.`,
@@ -33,7 +34,7 @@ run". A node without a store returns to those settings when it restarts.`,
   gossipd meta web-1 | jq .port`,
 		Args: args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("set") {
+			if !cmd.Flags().Changed("set") && !cmd.Flags().Changed("file") {
 				return show(cmd, c, "/v1/meta", url.Values{"node": args}, func(w io.Writer, m api.Meta) {
 					if isTerminal(cmd.OutOrStdout()) {
 						io.WriteString(w, forTerminal(m.RawBytes))
@@ -45,7 +46,10 @@ run". A node without a store returns to those settings when it restarts.`,
 			if len(args) > 0 {
 				return errors.New("a node can set only its own metadata: omit NODE, and use --api to choose the node")
 			}
-			source, err := valueOf(cmd, value)
+			if value == "-" {
+				return errDash
+			}
+			source, err := file.open(cmd, []string{value})
 			if err != nil {
 				return err
 			}
@@ -58,6 +62,8 @@ run". A node without a store returns to those settings when it restarts.`,
 		},
 	}
 	cmd.Flags().StringVar(&value, "set", "", "replace the metadata of this node with `VALUE`")
+	file.add(cmd, "new metadata of this node")
+	cmd.MarkFlagsMutuallyExclusive("set", "file")
 	return cmd
 }
 

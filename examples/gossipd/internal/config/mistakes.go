@@ -79,7 +79,7 @@ func (s *Settings) mistakes() (all []mistake) {
 	add(0 < s.maxTombstones && s.maxTombstones < 100, false, "--max-tombstones",
 		"is only %d, so deleted keys can come back: raise it", s.maxTombstones)
 	add(0 < s.tombstoneTTL && s.tombstoneTTL < time.Minute, false, "--tombstone-ttl",
-		"is only %v, so a plain import restores keys that have just been deleted: check the unit", s.tombstoneTTL)
+		"is only %v, so a plain import restores old values of keys that have just expired: check the unit", s.tombstoneTTL)
 	add(0 < s.stallTimeout && s.stallTimeout < time.Second, false, "--stall-timeout",
 		"is only %v, so watches may be closed although they are being read: check the unit", s.stallTimeout)
 	add(s.DNSServer.IsValid() && s.DNSServer.Port() == 0, false, "--dns-server", "has port 0: use the server's port, usually 53")

@@ -54,7 +54,7 @@ func TestMistakes(t *testing.T) {
 		{flags: "--memory=64MiB --max-bytes=1G", want: "may not fit in memory"},
 		{flags: "--max-keys=4", want: "--max-keys"},
 		{flags: "--max-tombstones=5", want: "--max-tombstones"},
-		{flags: "--tombstone-ttl=1s", want: "have just been deleted"},
+		{flags: "--tombstone-ttl=1s", want: "have just expired"},
 		{flags: "--stall-timeout=30ms", want: "--stall-timeout"},
 		{flags: "--dns-server=127.0.0.1:0", want: "port 0"},
 		{flags: "--zone=eu-west-1a,", want: "punctuation"},

@@ -206,7 +206,7 @@ func TestBackupOfKeysWithReservedPrefix(t *testing.T) {
 			}
 		}
 		a.want("PUT /v1/bar?node=7", "stolen", http.StatusOK, "")
-		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":3}`)
+		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":4}`)
 		a.want("PUT /v1/backup", `{"key":"node:8:load","text":"v"}`+"\n"+`{"infos":1}`, http.StatusOK, `"written":1`)
 		a.want("PUT /v1/backup", `{"key":"node:8","text":"v"}`, http.StatusBadRequest, "reserved")
 	})

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -25,6 +26,7 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/gossip/members"
 )
 
 const (
@@ -36,11 +38,14 @@ const (
 	// maxFuture is how far in the future an imported timestamp may be without a warning. It allows for the
 	// difference between the clocks of the exporting and the importing machine.
 	maxFuture = time.Minute
+
+	// catchUpTimeout is how long an import waits for a node that is joining. It ends before a client gives up, which takes a minute.
+	catchUpTimeout = 45 * time.Second
 )
 
 // export streams a backup of the entries, one JSON object per line. A trailer line with the number of
-// entries lets an import detect a truncated backup. The backup omits system keys, and also announced ones, because
-// a restored copy would show a user as online who has no connection.
+// entries lets an import detect a truncated backup. The backup omits the system keys other than bans, and also announced
+// keys, because a restored copy would show a user as online who has no connection.
 //
 // If the node may be missing keys, export fails. The command "gossipd export" still gets the keys that the node has, because
 // they may be all that is left. That response has the reason as a warning, and is cut off before the trailer, so that no
@@ -52,6 +57,9 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	incomplete := cmp.Or(s.requireAllKeys(r.Context()), s.requireNoLag())
+	if incomplete == nil && r.FormValue("allow_partitioned") != "true" {
+		incomplete = s.requireContact()
+	}
 	if isCommand := r.UserAgent() == api.UserAgent; incomplete != nil && !isCommand {
 		respondError(w, r, incomplete)
 		return
@@ -62,7 +70,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	}
 
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	warn(r.Context(), incomplete)
+	warn(r.Context(), cmp.Or(incomplete, s.checkNotOnlyBans(prefix)))
 	out := api.ASCIIWriter{W: w}
 	n := 0
 	for key, i := range s.Node.Infos(prefix) {
@@ -93,12 +101,45 @@ func (s *Server) requireNoLag() error {
 	return fmt.Errorf(`%w, because it is behind its peers: see "gossipd status"`, errMissingKeys)
 }
 
+// requireContact returns an error that wraps errMissingKeys if the node is cut off from other nodes, which may have newer keys.
+//
+// Status.Partitioned is not enough, because a node without seeds expects no link, and may write the sentinel itself.
+func (s *Server) requireContact() error {
+	st := s.Node.Status()
+	mayRun := func(m members.Member) bool {
+		return m.NodeID != st.NodeID && m.State != members.StateLeft && !s.barred(m.NodeID)
+	}
+	hasLink := slices.ContainsFunc(st.Links, func(k gossip.LinkStatus) bool { return k.Admitted && !k.Caller })
+	if !st.Partitioned && (hasLink || !slices.ContainsFunc(s.Members.Members(), mayRun)) {
+		return nil
+	}
+	return fmt.Errorf("%w, because it is cut off from other nodes: export from another node, or, if this one is all that is left, "+
+		"add --allow-partitioned (in a URL, allow_partitioned=true)", errMissingKeys)
+}
+
+// checkNotOnlyBans returns an error if a backup of prefix would consist of bans. A store keeps the bans whatever --keep says, so a node
+// that has lost all of its keys can still have them. Such a backup must not replace an earlier one, any more than an empty backup.
+func (s *Server) checkNotOnlyBans(prefix string) (err error) {
+	for key, info := range s.Node.InfosAfter(prefix, "") {
+		if isBan(key) {
+			err = errors.New("it has only bans, because this node has no other keys to back up")
+		} else if isBackedUp(key, info) {
+			return nil
+		}
+	}
+	return err
+}
+
 func isBackedUp(key string, info gossip.Info) bool {
 	return !isSystemKey(key) && !info.Announced && !limiters.IsReport(key, info)
 }
 
-// systemKey matches the reserved keys that nodes use, apart from those of events.
-var systemKey = regexp.MustCompile(`^((node|duplicate|barred):\d+|suspect:\d+:-?\d+|cluster-id|sentinel|network-uptime|system-db)$`)
+var banPattern = regexp.MustCompile(`^barred:\d+$`)
+
+func isBan(key string) bool { return reserved(key) && banPattern.MatchString(key) }
+
+// systemKey matches the reserved keys that nodes use, apart from those of events and bans.
+var systemKey = regexp.MustCompile(`^((node|duplicate):\d+|suspect:\d+:-?\d+|cluster-id|sentinel|network-uptime|system-db)$`)
 
 // isSystemKey reports whether key is left out of backups. Clients cannot change any key with a reserved prefix, but a
 // Go program in the same cluster can store its data in keys such as "node:7:load", which a backup must not lose.
@@ -163,7 +204,6 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	tombstoneTTL := cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL)
 	// revived maps each key that this import has undeleted to the timestamp of the line that restored it.
 	revived := make(map[string]time.Time)
-	var deleted deletedEntries
 	var bad []error
 	var readErr error
 	number, infos, invalid, truncated := 0, 0, 0, true
@@ -183,6 +223,11 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		// count) is read.
 		truncated = err == nil && line.Infos == nil
 		switch {
+		case truncated && isBan(line.Key):
+			if strings.HasPrefix(line.Key, prefix) {
+				err = s.restoreBan(r.Context(), line, &done)
+			}
+			infos++
 		case truncated:
 			if strings.HasPrefix(line.Key, prefix) {
 				_, missing := s.Node.GetInfo(line.Key)
@@ -194,7 +239,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 				}
 				isOld := !line.Written.IsZero() && time.Since(line.Written.Time) > tombstoneTTL
 				isForgotten := missing != nil && isOld && !isEmpty && !overwrite && !revives
-				err = s.restoreOne(r.Context(), line, overwrite || revives, isForgotten, &deleted, &done)
+				err = s.restoreOne(r.Context(), line, overwrite || revives, isForgotten, &done)
 			}
 			infos++
 		case err != nil:
@@ -209,12 +254,8 @@ func (s *Server) restore(r *http.Request) (any, error) {
 			bad = append(bad, fmt.Errorf("line %d: %w", number, err))
 		}
 	}
-	isAborted := len(bad) == maxBadLines
-	if err := s.restoreDeleted(r.Context(), &deleted, &done); err != nil {
-		bad = append(bad, err)
-	}
 	switch {
-	case isAborted:
+	case len(bad) == maxBadLines:
 		bad = append(bad, errors.New("too many errors: the remaining lines were not read"))
 	case readErr != io.EOF:
 		bad = append(bad, fmt.Errorf("line %d: %w", number, readErr))
@@ -235,9 +276,10 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	return done, nil
 }
 
-// awaitCatchUp waits for a node that is joining, because the tombstones that it is about to receive would remove the imported keys.
+// awaitCatchUp waits for a node that is joining, because the tombstones that it is about to receive would remove keys that the
+// import has reported as written.
 func (s *Server) awaitCatchUp(ctx context.Context) {
-	for range repairTimeout / readyGrace {
+	for range catchUpTimeout / readyGrace {
 		wait, cancel := context.WithTimeout(ctx, readyGrace)
 		err := s.Node.WaitCaughtUp(wait)
 		cancel()
@@ -263,9 +305,8 @@ func openBackup(body io.Reader) (*bufio.Reader, error) {
 
 // restoreOne writes one backup entry and increments the counter in "done" that matches the outcome. If isNew is
 // true, the entry is written with the current time. Otherwise it keeps its original timestamp, so that it cannot
-// replace a newer value. An entry that may lose to an old deletion, here or on an absent node, goes to later, and is counted by
-// restoreDeleted.
-func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew, isForgotten bool, later *deletedEntries, done *api.Imported) error {
+// replace a newer value or a deletion.
+func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew, isForgotten bool, done *api.Imported) error {
 	now := time.Now()
 	if !line.Expires.IsZero() && !line.Expires.After(now) {
 		done.Expired++
@@ -279,9 +320,8 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew, isForgo
 	if isNew {
 		line.Written = backupTime{}
 	}
-	// Report a timestamp in the future, but keep it. With the current time instead, importing the backup again would
-	// undo later writes.
-	if line.Written.Sub(now) > maxFuture {
+	isFuture := line.Written.Sub(now) > maxFuture
+	if isFuture {
 		done.Future++
 	}
 	info := gossip.Info{Value: value, Stamp: line.Written.Time}
@@ -292,61 +332,46 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew, isForgo
 		}
 		info.TTL = line.Expires.Sub(from)
 	}
-	blocked := s.Node.Stats().VersionsBlocked
-	if err := s.add(ctx, line.Key, info); err != nil {
+	err := s.add(ctx, line.Key, info)
+	if isFuture && errors.Is(err, gossip.ErrConfig) {
+		// The node refuses a timestamp that is more than a day ahead, but the value must not be lost. With the current time instead,
+		// importing the backup again would undo later writes and deletions. The entry gets the oldest timestamp that beats a default.
+		info.Stamp = api.DefaultVersion.Add(time.Second)
+		if info.TTL > 0 {
+			info.TTL = now.Add(info.TTL).Sub(info.Stamp)
+		}
+		err = s.add(ctx, line.Key, info)
+	}
+	if errors.Is(err, gossip.ErrOldVersion) {
+		done.Blocked++
+	} else if err != nil {
 		return err
 	}
-	if line.Written.IsZero() {
+
+	switch e, missing := s.Node.Explain(line.Key); {
+	case info.Stamp.IsZero():
 		done.Written++
-		return nil
-	}
-	outcome := s.outcomeOf(line.Key, info)
-	// No read returns the timestamp of a tombstone, so only the counter tells why the entry was skipped. If another
-	// request is blocked at the same moment, the entry may be counted by mistake.
-	isBlocked := s.Node.Stats().VersionsBlocked > blocked
-	isRecent := now.Sub(info.Stamp) <= cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL)
-	switch {
-	case outcome == entryWritten && (isRecent || !s.Node.Status().CaughtUp): // a repair would wait for the cluster, and could replace its value
-		countWritten(done, isForgotten)
-		return nil
-	case outcome == entrySuperseded:
-		done.Newer++
-	case isBlocked: // a repair would also replace the timestamp in the future, which only "put --repair" may do
+	case missing != nil && !isBan(line.Key):
 		done.Deleted++
-	case later.add(deletedEntry{line.Key, info, isForgotten}):
-		return s.restoreDeleted(ctx, later, done)
-	}
-	if isBlocked {
-		done.Blocked++
+	case !e.Info.Stamp.Equal(info.Stamp) || !bytes.Equal(e.Info.Value, info.Value):
+		done.Newer++
+	default:
+		done.Written++
+		if isForgotten {
+			done.Forgotten++
+		}
 	}
 	return nil
 }
 
-// An entryOutcome is what has become of an entry of a backup.
-type entryOutcome int
-
-const (
-	entryWritten entryOutcome = iota
-	entrySuperseded
-	entryDeleted
-)
-
-// outcomeOf compares what the node has under key with info, which has just been written.
-func (s *Server) outcomeOf(key string, info gossip.Info) entryOutcome {
-	switch e, err := s.Node.Explain(key); {
-	case err != nil:
-		return entryDeleted
-	case !e.Info.Stamp.Equal(info.Stamp) || !bytes.Equal(e.Info.Value, info.Value):
-		return entrySuperseded
+// restoreBan is restoreOne for a ban. A ban always keeps its timestamp, because one that has been lifted would stop a member that has
+// since returned. A lifted ban therefore counts as superseded, and not as a deleted key that --undelete would restore.
+func (s *Server) restoreBan(ctx context.Context, line backupLine, done *api.Imported) error {
+	if line.Key == banKey(s.Node.GetNodeID()) {
+		warn(ctx, errors.New(`skipped a ban of this node, which would stop it: if the ban should apply, run "gossipd bar" on another node`))
+		return nil
 	}
-	return entryWritten
-}
-
-func countWritten(done *api.Imported, isForgotten bool) {
-	done.Written++
-	if isForgotten {
-		done.Forgotten++
-	}
+	return s.restoreOne(ctx, line, false, false, done)
 }
 
 // A backupLine is one line of a backup: either an entry, or the trailer, in which only Infos is set.
@@ -375,7 +400,7 @@ func parseLine(text []byte) (line backupLine, err error) {
 		return line, nil
 	case line.Key == "":
 		return line, errors.New(`missing "key"`)
-	case isSystemKey(line.Key):
+	case isSystemKey(line.Key), isBan(line.Key) && line.Written.IsZero():
 		return line, errReserved
 	case (line.Text == nil) == (line.RawBytes == nil):
 		return line, errors.New(`exactly one of "text" and "raw_bytes" is required`)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -77,7 +78,7 @@ func TestImportKeepsNewerValue(t *testing.T) {
 	})
 }
 
-// The daemon has just started. All nodes are running and reachable.
+// The daemon has just started, and has yet to receive the tombstone. All nodes are running and reachable.
 func TestImportJustAfterStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, &memnet.Options{Latency: 20 * time.Millisecond})
@@ -94,11 +95,57 @@ func TestImportJustAfterStart(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 
 		out := importText(s, oldLines(1, "on", written))
+		if !strings.Contains(out, `"deleted":1`) {
+			t.Errorf("the import responds with %s, want one deleted key", out)
+		}
 		time.Sleep(time.Minute)
 		for _, node := range []*gossip.Gossip{a.Node, s.Node} {
-			if _, err := node.GetInfo("flag:0"); err != nil {
-				t.Errorf("the imported key is missing: %s", out)
+			if _, err := node.GetInfo("flag:0"); err == nil {
+				t.Errorf("the deleted key is back: %s", out)
 			}
 		}
+	})
+}
+
+// A backup from a node that is cut off lacks the newest writes, and must not replace one that has them.
+func TestExportOfCutOffNodeFails(t *testing.T) {
+	for name, configure := range map[string]func(*Server){"with seeds": nil, "without seeds": withoutSeeds} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				network := gossiptest.NewNetwork(nil, nil)
+				a, b := startDaemon(t, network, "a", configure), startDaemon(t, network, "b", nil)
+				b.want("PUT /v1/info?key=old&replicas=1", "1", http.StatusOK, "")
+				network.Partition([]transport.Addr{a.Config.Transport.Addr()})
+				b.want("PUT /v1/info?key=new", "2", http.StatusOK, "")
+				for _, d := range []time.Duration{20 * time.Second, 10 * time.Minute} {
+					time.Sleep(d)
+					a.want("GET /v1/backup", "", http.StatusServiceUnavailable, "--allow-partitioned")
+					a.want("GET /v1/backup?allow_partitioned=true", "", http.StatusOK, `{"infos":1}`)
+				}
+
+				network.Heal()
+				time.Sleep(2 * time.Minute)
+				a.want("GET /v1/backup", "", http.StatusOK, `{"infos":2}`)
+			})
+		})
+	}
+}
+
+// Members that have failed, left or been banned do not cut a node off, provided that it has a link or expects none.
+func TestExportBesideAbsentMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		a := startDaemon(t, network, "a", withoutSeeds)
+		b, c := startDaemon(t, network, "b", nil), startDaemon(t, network, "c", nil)
+		a.want("PUT /v1/info?key=k", "v", http.StatusOK, "")
+		a.isCutOff, c.isCutOff = true, true // each stops without a peer
+		network.Partition([]transport.Addr{c.Config.Transport.Addr()})
+		time.Sleep(time.Minute)
+		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":1}`)
+
+		a.want("PUT /v1/bar?node=c", "stolen", http.StatusOK, "")
+		b.stop()
+		time.Sleep(time.Minute)
+		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":2}`)
 	})
 }

@@ -69,5 +69,5 @@ func findIgnored(query url.Values, known []string) error {
 }
 
 func isBoolean(param string) bool {
-	return slices.Contains([]string{"all", "mark", "newlines", "overwrite", "positions", "progress", "replay", "undelete"}, param)
+	return slices.Contains([]string{"all", "allow_partitioned", "mark", "newlines", "overwrite", "positions", "progress", "replay", "undelete"}, param)
 }

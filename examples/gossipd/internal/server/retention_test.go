@@ -1,12 +1,10 @@
 package server
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,7 +12,6 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // TestRetention checks that the status has the retention only if evictions limit it.
@@ -58,52 +55,5 @@ func TestRetention(t *testing.T) {
 			}
 		}
 		check("", 180)
-	})
-}
-
-// An import restores a key that was deleted more than --tombstone-ttl ago, although an ordinary versioned write does not. A member
-// that has just become unreachable does not prevent that.
-func TestImportRestoresOldDeletions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := gossiptest.NewNetwork(nil, nil)
-		configure := func(s *Server) { s.Config.Timers.TombstoneTTL = time.Minute }
-		d, peer := startDaemon(t, network, "a", configure), startDaemon(t, network, "b", configure)
-		lost := startDaemon(t, network, "c", configure)
-		const old = maxDeletedEntries + 10
-		var backup strings.Builder
-		written := time.Now().Truncate(time.Second)
-		time.Sleep(10 * time.Second)
-		for i := range old + 1 {
-			if i == old {
-				time.Sleep(2 * time.Minute)
-			}
-			key := fmt.Sprint("flag:", i)
-			fmt.Fprintf(&backup, `{"key":%q,"text":"on","written":%q}`+"\n", key, written.Format(time.RFC3339))
-			if err := d.Node.Delete(t.Context(), key, nil); err != nil {
-				t.Fatal(err)
-			}
-		}
-		settle()
-		network.Partition([]transport.Addr{lost.Config.Transport.Addr()})
-		fmt.Fprintf(&backup, `{"infos":%d}`, old+1)
-		w := httptest.NewRecorder()
-		d.handler().ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/backup", strings.NewReader(backup.String())))
-		var done api.Imported
-		if err := json.Unmarshal(w.Body.Bytes(), &done); err != nil || done.Written != old || done.Deleted != 1 {
-			t.Fatalf("the import returns %s, want %d keys written, and 1 that stays deleted", w.Body, old)
-		}
-		network.Heal()
-		time.Sleep(time.Minute)
-		for _, other := range []*daemon{peer, lost} {
-			restored := 0
-			for _, info := range other.Node.Infos("flag:") {
-				if info.Stamp.Equal(written) {
-					restored++
-				}
-			}
-			if restored != old {
-				t.Errorf("%s has %d keys with their original time, want %d", other.Config.Name, restored, old)
-			}
-		}
 	})
 }

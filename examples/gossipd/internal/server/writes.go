@@ -175,7 +175,10 @@ func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 	}
 	err = s.await(r.Context(), want, func(ctx context.Context, opts *gossip.WriteOptions) error {
 		opts.Version = api.DefaultVersion
-		return s.Node.Put(ctx, key, value, opts)
+		if err := s.Node.Put(ctx, key, value, opts); !errors.Is(err, gossip.ErrOldVersion) {
+			return err
+		}
+		return nil // a default loses to every write, so a repair of the key would change nothing
 	})
 	if _, missing := s.Node.GetInfo(key); missing != nil && (err == nil || isUnconfirmed(err)) {
 		return errDeleted
