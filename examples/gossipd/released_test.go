@@ -30,6 +30,12 @@ const goldenFile = "testdata/released.golden"
 // withdrawnFacts has, for each step, the facts of the released gossipd whose removal the changelog lists. The golden file omits them.
 var withdrawnFacts = map[string][]string{}
 
+// upgradedCommands has the current form of each command of the release for which the changelog gives an upgrade step.
+var upgradedCommands = map[string]string{
+	"put config:raw -": "put config:raw --file -",
+	"put large -":      "put large --file -",
+}
+
 // TestReleased pins what scripts rely on in the release that docs/upgrading.md promises to support: exit codes, HTTP status
 // codes, media types, JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists those
 // of the release. Additional facts are allowed and messages are not compared, so the file never has to change for a
@@ -223,7 +229,11 @@ var flagName = regexp.MustCompile(`(?m)^ {2,}(?:-\w, )?(--[a-z-]+)`)
 
 // command records the exit code of a command, and its standard output if that is meant for programs.
 func (r *recorder) command(p *process, stdin, args string) {
-	cmd := command(r.t, append(strings.Fields(args), p.api)...)
+	run := args
+	if upgraded, ok := upgradedCommands[args]; ok && p.binary == "" {
+		run = upgraded
+	}
+	cmd := command(r.t, append(strings.Fields(run), p.api)...)
 	if p.binary != "" {
 		cmd.Path = p.binary
 	}
