@@ -115,7 +115,13 @@ func (s *Service) load(ctx context.Context) error {
 	for id, x := range loaded {
 		s.apply(id, x)
 	}
-	return s.publish(ctx, loaded)
+	err = s.publish(ctx, loaded)
+	// A server whose clock is ahead may have updated a silence since it was saved. Run applies that version like any newer one.
+	isFailure := func(e gossip.RefusedEntry) bool { return !errors.Is(e.Err, gossip.ErrOldVersion) }
+	if bulk, ok := errors.AsType[*gossip.BulkError](err); ok && !slices.ContainsFunc(bulk.Refused, isFailure) {
+		return nil
+	}
+	return err
 }
 
 // publish writes the silences to the gossip node, using each silence's Updated time as the timestamp of its write.

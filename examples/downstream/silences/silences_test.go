@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"example.com/flags/silences"
@@ -16,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 // server is the application on each simulated host: a node and the silence service.
@@ -107,5 +109,28 @@ func TestSetOnFullDisk(t *testing.T) {
 			s.Error("Set on a full disk = nil, want an error")
 		}
 		c.Converged(10*time.Second, func(s *server) any { return s.All() })
+	})
+}
+
+// TestLoadBesideVersionInTheFuture checks that a server starts although another one, whose clock is ahead, has updated a
+// silence that the first has saved.
+func TestLoadBesideVersionInTheFuture(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node, disk := gossiptest.NewNode(t, nil), new(storage.Memory)
+		if err := silences.New(node.Gossip, disk).Set(t.Context(), "s", "disk full", time.Now().Add(time.Hour)); err != nil {
+			t.Fatal(err)
+		}
+		updated := silences.Silence{Alert: "high load", Ends: time.Now().Add(time.Hour), Updated: time.Now().Add(time.Minute)}
+		key := gossip.NewKey("silence", gossip.JSON[silences.Silence](), nil).For("s")
+		if err := key.Put(t.Context(), node, updated, &gossip.WriteOptions{Version: updated.Updated}); err != nil {
+			t.Fatal(err)
+		}
+
+		restarted := silences.New(node.Gossip, disk)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := restarted.Run(ctx); err != nil || !restarted.Muted("high load") {
+			t.Errorf("Run = %v, with the silences %v; want nil and the updated silence", err, restarted.All())
+		}
 	})
 }
