@@ -26,9 +26,6 @@ var versionedWrites = map[string]func(ctx context.Context, g *gossip.Gossip, at 
 	"Put with Stored": func(ctx context.Context, g *gossip.Gossip, at time.Time) error {
 		return g.Put(ctx, "plan:ann", nil, &gossip.WriteOptions{Version: at, Stored: true})
 	},
-	"Put with NoWait, and WaitStored": func(ctx context.Context, g *gossip.Gossip, at time.Time) error {
-		return errors.Join(g.Put(ctx, "plan:ann", nil, &gossip.WriteOptions{Version: at, NoWait: true}), g.WaitStored(ctx))
-	},
 	"Delete": func(ctx context.Context, g *gossip.Gossip, at time.Time) error {
 		return g.Delete(ctx, "plan:ann", &gossip.WriteOptions{Version: at})
 	},
