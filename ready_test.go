@@ -24,8 +24,8 @@ func localRequest(method, target string) *http.Request {
 	return r
 }
 
-// TestReadyHandlerBootstrap checks which requests end the wait of a node whose seeds list no node.
-func TestReadyHandlerBootstrap(t *testing.T) {
+// TestOperatorHandlerBootstrap checks which requests end the wait of a node whose seeds list no node.
+func TestOperatorHandlerBootstrap(t *testing.T) {
 	for _, c := range []struct {
 		method, query string
 		want          int
@@ -60,7 +60,7 @@ func TestReadyHandlerBootstrap(t *testing.T) {
 				node := <-created
 				time.Sleep(time.Minute)
 				w := httptest.NewRecorder()
-				grapevine.ReadyHandler(node).ServeHTTP(w, localRequest(c.method, "/ready?"+c.query))
+				grapevine.OperatorHandler(node).ServeHTTP(w, localRequest(c.method, "/ready?"+c.query))
 				if w.Code != c.want {
 					t.Errorf("status = %d, want %d", w.Code, c.want)
 				}
@@ -73,51 +73,62 @@ func TestReadyHandlerBootstrap(t *testing.T) {
 	}
 }
 
-// TestReadyHandlerOnPublicPort checks that a request that is not local neither bootstraps a node nor learns its seeds.
-func TestReadyHandlerOnPublicPort(t *testing.T) {
-	for name, change := range map[string]func(*http.Request){
-		"another machine": func(r *http.Request) { r.RemoteAddr = "192.0.2.1:5000" },
-		"reverse proxy":   func(r *http.Request) { r.Header.Set("X-Forwarded-For", "192.0.2.1") },
-		"DNS rebinding":   func(r *http.Request) { r.Host = "other.example" },
-		"another site":    func(r *http.Request) { r.Header.Set("Origin", "https://other.example") },
+// TestOnlyOperatorsEndTheWait checks that no other request bootstraps a node or learns its seeds.
+func TestOnlyOperatorsEndTheWait(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		handler func(*grapevine.Node) http.Handler
+		change  func(*http.Request)
+		waiting int    // the status of a GET while the node is waiting
+		ready   int    // the status of a GET afterward
+		remedy  string // a part of each refusal
+	}{
+		{name: "probe from this machine or its proxy", handler: grapevine.ReadyHandler, change: func(*http.Request) {},
+			waiting: http.StatusServiceUnavailable, ready: http.StatusOK, remedy: "grapevine.OperatorHandler(node)"},
+		{name: "probe from a load balancer", handler: grapevine.ReadyHandler,
+			change:  func(r *http.Request) { r.RemoteAddr, r.Host = "192.0.2.1:5000", "shop.example" },
+			waiting: http.StatusServiceUnavailable, ready: http.StatusOK, remedy: "grapevine.OperatorHandler(node)"},
+		{name: "DNS rebinding", handler: grapevine.OperatorHandler, change: func(r *http.Request) { r.Host = "other.example" },
+			waiting: http.StatusForbidden, ready: http.StatusForbidden, remedy: "localhost"},
+		{name: "another site", handler: grapevine.OperatorHandler,
+			change:  func(r *http.Request) { r.Header.Set("Origin", "https://other.example") },
+			waiting: http.StatusForbidden, ready: http.StatusForbidden, remedy: "localhost"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				const seed = "secret-seed"
-				operate := func(probe http.Handler) {
-					expect := func(isLocal bool, method, target string, status int, text string) {
-						r, w := localRequest(method, target), httptest.NewRecorder()
-						if !isLocal {
-							change(r)
+				operate := func(node *grapevine.Node) {
+					expect := func(isOperator bool, method, target string, status int, text string) {
+						h, r, w := grapevine.OperatorHandler(node), localRequest(method, target), httptest.NewRecorder()
+						if !isOperator {
+							h = c.handler(node)
+							c.change(r)
 						}
-						probe.ServeHTTP(w, r)
-						if body := w.Body.String(); w.Code != status || !strings.Contains(body, text) || !isLocal && strings.Contains(body, seed) {
-							t.Errorf("%s %s, local %t: got %d %q, want %d with %q", method, target, isLocal, w.Code, body, status, text)
+						h.ServeHTTP(w, r)
+						if body := w.Body.String(); w.Code != status || !strings.Contains(body, text) || !isOperator && strings.Contains(body, seed) {
+							t.Errorf("%s %s, operator %t: got %d %q, want %d with %q", method, target, isOperator, w.Code, body, status, text)
 						}
 						time.Sleep(time.Minute)
 					}
 					time.Sleep(time.Minute)
-					expect(false, "POST", "/ready?bootstrap", http.StatusForbidden, "kubectl port-forward")
-					expect(false, "GET", "/ready", http.StatusServiceUnavailable, "send the request to localhost")
+					expect(false, "POST", "/ready?bootstrap", http.StatusForbidden, c.remedy)
+					expect(false, "GET", "/ready", c.waiting, c.remedy)
 					expect(true, "GET", "/ready", http.StatusServiceUnavailable, seed)
 					expect(true, "POST", "/ready?bootstrap", http.StatusAccepted, "")
-					expect(false, "GET", "/ready", http.StatusOK, "")
+					expect(false, "GET", "/ready", c.ready, "")
 				}
-				done := make(chan struct{})
+				var operating sync.WaitGroup
 				node, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "demo", Logger: quiet, WaitReady: true,
 					Transport: memnet.New(nil, nil).Listen("a"), Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", seed))},
 					Setup: func(node *grapevine.Node) error {
-						go func() {
-							defer close(done)
-							operate(grapevine.ReadyHandler(node))
-						}()
+						operating.Go(func() { operate(node) })
 						return nil
 					}})
 				if err != nil {
 					t.Fatal(err)
 				}
 				defer node.Close()
-				<-done
+				operating.Wait()
 			})
 		})
 	}

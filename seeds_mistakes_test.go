@@ -102,7 +102,7 @@ func reports(t *testing.T, cfg grapevine.Config, seed string, wait func(*grapevi
 		page := httptest.NewRecorder()
 		request := httptest.NewRequest("GET", "http://localhost/state.json", nil)
 		request.RemoteAddr = "127.0.0.1:1"
-		inspect.Handler(n.Gossip, nil).ServeHTTP(page, request)
+		inspect.Handler(n.Gossip, &inspect.Options{Private: true}).ServeHTTP(page, request)
 		attempts := n.Status().Attempts
 		if len(attempts) == 0 || !strings.Contains(page.Body.String(), `"attempts"`) {
 			t.Errorf("with the seed %q, the attempts are %v, and the page is %s", seed, attempts, page.Body)

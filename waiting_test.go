@@ -150,7 +150,7 @@ func TestWaitingNodeNamesMissingMembersAndTheWayOut(t *testing.T) {
 					time.Sleep(time.Second)
 				}
 				w := httptest.NewRecorder()
-				grapevine.ReadyHandler(p.Node).ServeHTTP(w, localRequest("GET", "/ready"))
+				grapevine.OperatorHandler(p.Node).ServeHTTP(w, localRequest("GET", "/ready"))
 				want("the probe", w.Body, names, "POST /ready?bootstrap")
 				want("the log", p.log.Records("node is not ready yet", slog.LevelWarn), names, "(*grapevine.Node).Bootstrap")
 				want("the error of Start", <-p.started, names, "(*grapevine.Node).Bootstrap")

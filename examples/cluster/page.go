@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/netip"
 	"strconv"
 	"sync"
 
@@ -33,7 +32,8 @@ func (c *cluster) servePage(ctx context.Context) error {
 
 // pages returns a handler that serves the page of node 1 at /1/, that of node 2 at /2/, and so on.
 func (c *cluster) pages() http.Handler {
-	options := &inspect.Options{Allow: fromHere, Nodes: c.gossips, Actions: c.buttons(),
+	everyone := func(*http.Request) bool { return true } // Only this machine can reach the listener.
+	options := &inspect.Options{Private: true, Allow: everyone, Nodes: c.gossips, Actions: c.buttons(),
 		PageOf: func(id gossip.NodeID) string { return fmt.Sprintf("../%d/", id) }}
 	mux := http.NewServeMux()
 	mux.HandleFunc("/{node}/", func(w http.ResponseWriter, r *http.Request) {
@@ -46,17 +46,6 @@ func (c *cluster) pages() http.Handler {
 		inspect.Handler(all[i-1], options).ServeHTTP(w, r)
 	})
 	return mux
-}
-
-// fromHere reports whether the request's Host header is a loopback address or "localhost". This defeats DNS
-// rebinding, in which another site points its own host name at this machine.
-func fromHere(r *http.Request) bool {
-	host, _, err := net.SplitHostPort(r.Host)
-	if err != nil { // The host has no port.
-		host = r.Host
-	}
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
 }
 
 func (c *cluster) gossips() []*gossip.Gossip {

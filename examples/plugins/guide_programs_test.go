@@ -35,12 +35,13 @@ type guideProcess struct {
 	cmd    *exec.Cmd
 	output journal
 	addr   string // of its HTTP server, if it has one
+	admin  string // of its HTTP server for operators, if it has one
 }
 
 func startGuideProgram(t *testing.T, program string, s *server, env ...string) *guideProcess {
 	t.Helper()
-	p := &guideProcess{cmd: exec.CommandContext(t.Context(), program), addr: closedPort(t)}
-	p.cmd.Env = append(env, "REDIS_URL="+s.url(), "CLUSTER_KEY=a key that only this test knows", "LISTEN="+p.addr)
+	p := &guideProcess{cmd: exec.CommandContext(t.Context(), program), addr: closedPort(t), admin: closedPort(t)}
+	p.cmd.Env = append(env, "REDIS_URL="+s.url(), "CLUSTER_KEY=a key that only this test knows", "LISTEN="+p.addr, "ADMIN="+p.admin)
 	p.cmd.Stdout, p.cmd.Stderr = &p.output, &p.output
 	check(t, p.cmd.Start())
 	t.Cleanup(func() { _ = p.cmd.Wait() }) // the end of the test has killed it
@@ -63,7 +64,12 @@ func (p *guideProcess) kill(t *testing.T) {
 
 // request returns an error unless the response has the given status, and contains text.
 func (p *guideProcess) request(method, path string, status int, text string) error {
-	req, err := http.NewRequest(method, "http://"+p.addr+path, nil)
+	return p.requestAt(p.addr, method, path, status, text)
+}
+
+// requestAt is like request, for the server at addr.
+func (p *guideProcess) requestAt(addr, method, path string, status int, text string) error {
+	req, err := http.NewRequest(method, "http://"+addr+path, nil)
 	if err != nil {
 		return err
 	}
@@ -118,8 +124,11 @@ func (n settingsNode) start(t *testing.T, program string, s *server) *guideProce
 func bootstrapSettings(t *testing.T, program string, s *server, a, b settingsNode) (first, second *guideProcess) {
 	t.Helper()
 	first, second = a.start(t, program, s), b.start(t, program, s)
-	first.awaitProbe(t, http.StatusServiceUnavailable, "only others that are waiting too")
-	check(t, first.request("POST", "/ready?bootstrap", http.StatusAccepted, ""))
+	eventually(t, func() error {
+		return first.requestAt(first.admin, "GET", "/ready", http.StatusServiceUnavailable, "only others that are waiting too")
+	})
+	check(t, first.request("POST", "/ready?bootstrap", http.StatusForbidden, ""))
+	check(t, first.requestAt(first.admin, "POST", "/ready?bootstrap", http.StatusAccepted, ""))
 	first.awaitProbe(t, http.StatusOK, "")
 	second.awaitProbe(t, http.StatusOK, "")
 	return first, second

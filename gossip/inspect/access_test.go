@@ -1,6 +1,7 @@
 package inspect_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
+
+// private is the options of a page that shows the entries.
+var private = &inspect.Options{Private: true}
 
 // secrets lists the texts that startWithSecrets puts in each place where the page could show a key or a value.
 var secrets = []string{"s3cr3t-key", "s3cr3t-value", "s3cr3t-json", "s3cr3t-prefix", "s3cr3t-meta", "s3cr3t-topic",
@@ -45,27 +49,36 @@ func startWithSecrets(t *testing.T, net *gossiptest.Network) *grapevine.Node {
 	return n
 }
 
-func TestOnlyLocalAndAllowedClientsSeeEntries(t *testing.T) {
+func TestOnlyPrivateAndAllowedClientsSeeEntries(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		n := startWithSecrets(t, net)
 		descriptor := gossip.MakeNodeIDKey(n.GetNodeID())
 		isAdmin := func(r *http.Request) bool { return r.Header.Get("User") == "admin" }
 		remote := func(r *http.Request) { r.RemoteAddr = "192.0.2.1:5000" }
+		local := func(*http.Request) {}
+		rebound := func(r *http.Request) { r.Host = "other.example" }
+		otherSite := func(r *http.Request) { r.Header.Set("Origin", "https://other.example") }
+		const turnOn, goDirect = "inspect.Options{Private: true}", "open the page at localhost"
 		for _, c := range []struct {
 			name   string
-			allow  func(*http.Request) bool
+			opts   *inspect.Options
 			change func(*http.Request)
-			sees   bool
+			remedy string // what the client is told instead of the entries, or "" if it sees them
 		}{
-			{name: "local", change: func(*http.Request) {}, sees: true},
-			{name: "local, and may not write", allow: isAdmin, change: func(*http.Request) {}, sees: true},
-			{name: "allowed", allow: allowAll, change: remote, sees: true},
-			{name: "not allowed", allow: isAdmin, change: remote},
-			{name: "another machine", change: remote},
-			{name: "reverse proxy", change: func(r *http.Request) { r.Header.Set("X-Forwarded-For", "192.0.2.1") }},
-			{name: "DNS rebinding", change: func(r *http.Request) { r.Host = "other.example" }},
+			{name: "private", opts: private, change: local},
+			{name: "private, through a published port", opts: private, change: remote},
+			{name: "private, and may not write", opts: &inspect.Options{Private: true, Allow: isAdmin}, change: local},
+			{name: "private, by a trusted name", change: rebound,
+				opts: &inspect.Options{Private: true, TrustedOrigins: []string{"http://other.example"}}},
+			{name: "allowed", opts: &inspect.Options{Allow: allowAll}, change: remote},
+			{name: "default, from this machine or its proxy", change: local, remedy: turnOn},
+			{name: "default, from another machine", change: remote, remedy: turnOn},
+			{name: "not allowed", opts: &inspect.Options{Allow: isAdmin}, change: local, remedy: turnOn},
+			{name: "DNS rebinding", opts: private, change: rebound, remedy: goDirect},
+			{name: "DNS rebinding with Allow", opts: &inspect.Options{Private: true, Allow: allowAll}, change: rebound, remedy: goDirect},
+			{name: "another site", opts: private, change: otherSite, remedy: goDirect},
 		} {
-			h := inspect.Handler(n.Gossip, &inspect.Options{Allow: c.allow})
+			h, sees := inspect.Handler(n.Gossip, c.opts), c.remedy == ""
 			send := func(method, target string) *httptest.ResponseRecorder {
 				r, w := localRequest(target), httptest.NewRecorder()
 				r.Method = method
@@ -77,20 +90,21 @@ func TestOnlyLocalAndAllowedClientsSeeEntries(t *testing.T) {
 			for _, target := range []string{"/", "/?q=session", "/?key=cart", "/?key=" + descriptor, "/?infos=no", "/state.json",
 				"/infos.json", "/infos.json?q=session", "/info.json?key=cart", "/info.json?key=" + descriptor} {
 				w, want := send("GET", target), http.StatusOK
-				if !c.sees && strings.HasPrefix(target, "/info") {
+				if !sees && strings.HasPrefix(target, "/info") {
 					want = http.StatusForbidden
 				}
 				if w.Code != want {
 					t.Errorf("%s: GET %s: status %d, want %d", c.name, target, w.Code, want)
 				}
-				if says := strings.Contains(w.Body.String(), "send the request to localhost"); says == c.sees && target != "/?infos=no" {
+				says := strings.Contains(w.Body.String(), cmp.Or(c.remedy, "text of errors are hidden"))
+				if says == sees && target != "/?infos=no" {
 					t.Errorf("%s: GET %s says how to see the entries: %t", c.name, target, says)
 				}
 				all += w.Body.String()
 			}
 			for _, secret := range secrets {
-				if got := strings.Contains(all, secret); got != c.sees {
-					t.Errorf("%s: the responses contain %q: %t, want %t", c.name, secret, got, c.sees)
+				if got := strings.Contains(all, secret); got != sees {
+					t.Errorf("%s: the responses contain %q: %t, want %t", c.name, secret, got, sees)
 				}
 			}
 
@@ -98,9 +112,25 @@ func TestOnlyLocalAndAllowedClientsSeeEntries(t *testing.T) {
 			for _, guess := range [][3]string{{"/?key=", "cart", "curt"}, {"/?q=", "sessio", "sassio"}, {"/info.json?key=", "cart", "curt"},
 				{"/?member=", "s3cr3t-m", "s3cr3t-x"}} {
 				right, wrong := send("GET", guess[0]+guess[1]).Body.String(), send("GET", guess[0]+guess[2]).Body.String()
-				if differs := right != strings.ReplaceAll(wrong, guess[2], guess[1]); differs != c.sees {
-					t.Errorf("%s: GET %s tells a right guess from a wrong one: %t, want %t", c.name, guess[0], differs, c.sees)
+				if differs := right != strings.ReplaceAll(wrong, guess[2], guess[1]); differs != sees {
+					t.Errorf("%s: GET %s tells a right guess from a wrong one: %t, want %t", c.name, guess[0], differs, sees)
 				}
+			}
+		}
+	})
+}
+
+func TestPrivatePageRefusesChangesAtAForeignHost(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, _ := start(t, net, 1)
+		server := httptest.NewTestServer(t, inspect.Handler(g, &inspect.Options{Private: true, Allow: allowAll}))
+		client := server.Client() // sets server.URL
+		for target, want := range map[string]bool{server.URL: true, "http://other.example": false} {
+			resp, err := client.PostForm(target, url.Values{"key": {target}, "value": {"on"}})
+			nodetest.Must(t, err)
+			nodetest.Must(t, resp.Body.Close())
+			if _, err := g.GetInfo(target); (err == nil) != want {
+				t.Errorf("after a POST to %s with status %d, GetInfo = %v, want an entry: %t", target, resp.StatusCode, err, want)
 			}
 		}
 	})

@@ -88,7 +88,7 @@ func TestVerdictOfEvictedWithdrawals(t *testing.T) {
 		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: net.Listen("host"), Limits: gossip.Limits{Tombstones: 100}})
 		defer g.Start(t.Context())()
 		const summary = "remembers every withdrawn announcement"
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		pass(time.Minute)
 		wantCounts(t, h, "/", map[string]int{summary: 0})
 		for i := range 1000 {

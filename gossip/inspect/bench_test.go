@@ -23,7 +23,7 @@ func BenchmarkPage(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
+	h := inspect.Handler(nodes[0], &inspect.Options{Private: true, Nodes: func() []*gossip.Gossip { return nodes }})
 	for _, target := range []string{"/", "/?infos=no", "/?key=node:1"} {
 		b.Run(target[1:], func(b *testing.B) {
 			b.ReportAllocs()

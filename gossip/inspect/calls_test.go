@@ -85,14 +85,14 @@ func TestFailingCallsAreAProblem(t *testing.T) {
 				}
 			}
 		}
-		polled := inspect.Handler(a.Gossip, nil)
+		polled := inspect.Handler(a.Gossip, private)
 		call(200, 1)
 		if got := section(t, polled, "counters"); got != noProblems {
 			t.Errorf("after 1 failure in 201 calls, the page says %q", got)
 		}
 		pass(time.Minute) // the earlier successes must not hide what follows
 		call(92, 8)
-		for side, h := range map[string]http.Handler{"from": polled, "to": inspect.Handler(b.Gossip, nil)} {
+		for side, h := range map[string]http.Handler{"from": polled, "to": inspect.Handler(b.Gossip, private)} {
 			headline := `Calls of "<b>get</b>" ` + side + " this node are failing: handler error."
 			if v := decode[state](t, h).Verdict; v.Level != "warning" || v.Text != headline {
 				t.Errorf("verdict = %+v, want the warning %q", v, headline)
@@ -112,17 +112,17 @@ func TestFailingCallsAreAProblem(t *testing.T) {
 				Method        string
 				Made, Handled counts
 			}
-		}](t, inspect.Handler(b.Gossip, nil))
+		}](t, inspect.Handler(b.Gossip, private))
 		if want := "{[{<b>get</b> {0 0} {301 9}}]}"; fmt.Sprint(got) != want {
 			t.Errorf("the calls in state.json are %v, want %s", got, want)
 		}
-		hiding := inspect.Handler(a.Gossip, &inspect.Options{HideValues: []string{"secret:"}})
+		hiding := inspect.Handler(a.Gossip, &inspect.Options{Private: true, HideValues: []string{"secret:"}})
 		if text := read(t, hiding, "/") + read(t, hiding, "/state.json"); strings.Contains(text, "is full") {
 			t.Error("the page shows the handler's error despite HideValues")
 		}
 
 		pass(45 * time.Second)
-		if got, fresh := section(t, polled, "counters"), section(t, inspect.Handler(a.Gossip, nil), "counters"); got != fresh || got == noProblems {
+		if got, fresh := section(t, polled, "counters"), section(t, inspect.Handler(a.Gossip, private), "counters"); got != fresh || got == noProblems {
 			t.Errorf("after 45 s, a polled page says %q and a new one %q, want the same problem", got, fresh)
 		}
 		pass(15 * time.Second)
@@ -171,7 +171,7 @@ func TestDeployIsNotAProblem(t *testing.T) {
 			t.Fatalf("only %d calls returned an error", failed)
 		}
 		for _, n := range []*grapevine.Node{a, d, e} {
-			if got := section(t, inspect.Handler(n.Gossip, nil), "counters"); got != noProblems {
+			if got := section(t, inspect.Handler(n.Gossip, private), "counters"); got != noProblems {
 				t.Errorf("%s says %q", n.Addr(), got)
 			}
 		}
@@ -179,7 +179,7 @@ func TestDeployIsNotAProblem(t *testing.T) {
 		// A program that keeps calling a member long after it has left has a bug.
 		pass(time.Minute)
 		_, _ = lookup.Call(t.Context(), a, old[0].GetNodeID(), "k")
-		if got := section(t, inspect.Handler(a.Gossip, nil), "counters"); !strings.Contains(got, "unknown member") {
+		if got := section(t, inspect.Handler(a.Gossip, private), "counters"); !strings.Contains(got, "unknown member") {
 			t.Errorf("after a call to a member that left a minute ago, the page says %q", got)
 		}
 	})
@@ -191,7 +191,7 @@ func TestPageDoesNotAttachExtensions(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		read(t, h, "/")
 		read(t, h, "/state.json")
 		if c := hook.Of(g).Callbacks(); c.Serve != nil || c.Notice != nil {

@@ -67,8 +67,11 @@ func (h *handler) post(w http.ResponseWriter, r *http.Request) {
 // change performs the write, delete or action that a POST request asks for. It returns the relative URL of the page
 // that shows the result.
 func (h *handler) change(r *http.Request) (location string, err error) {
-	if h.crossOrigin.Check(r) != nil {
+	if h.guard.CheckOrigin(r) != nil {
 		return "", statusError{crossOriginError(r), http.StatusForbidden}
+	}
+	if err := h.checkPrivate(r); err != nil {
+		return "", statusError{err, http.StatusForbidden}
 	}
 	if !h.allow(r) {
 		return "", statusError{errors.New("you are not allowed to make changes on this page"), http.StatusForbidden}

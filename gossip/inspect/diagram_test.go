@@ -44,7 +44,7 @@ func TestCrashedNodeKeepsItsPosition(t *testing.T) {
 		t.Run(fmt.Sprintf("all=%t", all), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				nodes, _ := startAll(t, net, 8)
-				opts := &inspect.Options{}
+				opts := &inspect.Options{Private: true}
 				if all {
 					opts.Nodes = func() []*gossip.Gossip { return nodes }
 				}
@@ -71,10 +71,10 @@ func TestDiagramNotesMissingLinks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 3)
 		const says = "Some links between other nodes are not shown."
-		if page := read(t, inspect.Handler(nodes[0], nil), "/"); !strings.Contains(page, says) {
+		if page := read(t, inspect.Handler(nodes[0], private), "/"); !strings.Contains(page, says) {
 			t.Errorf("the page does not say %q", says)
 		}
-		all := &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }}
+		all := &inspect.Options{Private: true, Nodes: func() []*gossip.Gossip { return nodes }}
 		if page := read(t, inspect.Handler(nodes[0], all), "/"); strings.Contains(page, says) {
 			t.Errorf("the page has all links, and says %q", says)
 		}
@@ -86,7 +86,7 @@ func TestDiagramNotesMissingLinks(t *testing.T) {
 func TestPartitionsAreDrawnSeparately(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 8)
-		h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
+		h := inspect.Handler(nodes[0], &inspect.Options{Private: true, Nodes: func() []*gossip.Gossip { return nodes }})
 		_, whole := dots(read(t, h, "/"))
 		var parts [2][]transport.Addr
 		for i := range nodes {
@@ -139,7 +139,7 @@ func TestRoute(t *testing.T) {
 			last = max(last, e.Info.Hops)
 		}
 		every := func() []*gossip.Gossip { return nodes }
-		page := read(t, inspect.Handler(nodes[0], &inspect.Options{Nodes: every}), "/?key=k")
+		page := read(t, inspect.Handler(nodes[0], &inspect.Options{Private: true, Nodes: every}), "/?key=k")
 		says := fmt.Sprintf("all 8 nodes have it, within %d.0 ms", last)
 		if n := strings.Count(page, `class="route hop`); n != 7 || !strings.Contains(page, says) {
 			t.Errorf("the route to 8 nodes has %d lines, want 7, or the page does not say %q", n, says)
@@ -148,7 +148,7 @@ func TestRoute(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		page = read(t, inspect.Handler(nodes[0], nil), "/?key=k")
+		page = read(t, inspect.Handler(nodes[0], private), "/?key=k")
 		want := fmt.Sprintf("it arrived in %d hop", e.Info.Hops)
 		if n := strings.Count(page, `class="route hop`); n != min(2, e.Info.Hops) || !strings.Contains(page, want) {
 			t.Errorf("the route of an entry that crossed %d links has %d lines", e.Info.Hops, n)

@@ -1,7 +1,9 @@
 // Package inspect serves a live status page for a node and its cluster, and the same data as JSON. Mount [Handler]
-// as you would net/http/pprof:
+// on a listener that only operators can reach:
 //
-//	mux.Handle("/debug/gossip/", inspect.Handler(node.Gossip, nil))
+//	operators := http.NewServeMux()
+//	operators.Handle("/debug/gossip/", inspect.Handler(node.Gossip, &inspect.Options{Private: true}))
+//	go http.ListenAndServe("127.0.0.1:9090", operators)
 //
 // The page opens with a one-line verdict on the health of the node and the cluster. Below the verdict it shows:
 //
@@ -51,9 +53,10 @@
 //
 // # Security
 //
-// The page shows entries only to local requests, and to those that [Options.Allow] accepts. A request is local if it arrives
-// over loopback or a Unix socket, and not through a proxy or on behalf of another site, as with a browser or curl on the
-// node's machine, kubectl port-forward or an SSH tunnel. The documentation of grapevine.ReadyHandler has the exact rules.
+// By default, the page shows entries to nobody, wherever a request comes from. It shows them to the clients of a listener that
+// [Options.Private] declares private, and to the requests that [Options.Allow] accepts. An operator reaches a listener on
+// loopback from the node's machine, or through kubectl port-forward or an SSH tunnel. Do not set Private on a listener that
+// also serves the public, even through a proxy.
 //
 // Any other client sees the verdict, the members with their names and addresses, the links, the calls and the counters. It
 // sees no values and no metadata. It sees no keys either, because a key often contains a session token or the name of a user.
@@ -65,16 +68,16 @@
 // The page is read-only unless [Options.Allow] is set. With Allow, it has forms to write and delete entries, and a
 // button for each of [Options.Actions]. Scripts can post the same forms:
 //
-//	curl -d key=flag:checkout -d value=on -d ttl=24h http://127.0.0.1:8080/debug/gossip/
-//	curl -d delete=flag:checkout http://127.0.0.1:8080/debug/gossip/
+//	curl -d key=flag:checkout -d value=on -d ttl=24h http://127.0.0.1:9090/debug/gossip/
+//	curl -d delete=flag:checkout http://127.0.0.1:9090/debug/gossip/
 //
 // The response is a redirect once the node has accepted the change. If the node refuses it, for example because it is full, the
 // response has status 422 and gives the reason.
 //
 // Cross-origin browser requests are rejected. Behind a reverse proxy, you may need to list the proxy's origin in
-// [Options.TrustedOrigins]. The origin check does not stop DNS rebinding, in which a hostile site points one of its
-// own host names at your server and so becomes same-origin. If the page does not require a login, Allow should
-// therefore also check the request's Host.
+// [Options.TrustedOrigins]. A private page also checks the Host of each request. That stops DNS rebinding, in which a hostile
+// site points one of its own host names at your server and so becomes same-origin. If the page does not require a login,
+// therefore set Private together with Allow.
 //
 // # Cost
 //

@@ -28,8 +28,8 @@ func Example() {
 	}
 
 	mux := http.NewServeMux()
-	mux.Handle("/debug/gossip/", inspect.Handler(g, &inspect.Options{HideValues: []string{"secret:"}}))
-	server := httptest.NewServer(mux)
+	mux.Handle("/debug/gossip/", inspect.Handler(g, &inspect.Options{Private: true, HideValues: []string{"secret:"}}))
+	server := httptest.NewServer(mux) // Private requires a listener that only operators can reach.
 	defer server.Close()
 
 	resp, err := http.Get(server.URL + "/debug/gossip/info.json?key=flag:checkout")

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/url"
 	"path"
 	"regexp"
 	"runtime/debug"
@@ -18,20 +17,30 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/platform/localhttp"
+	"github.com/grapevine-go/grapevine/internal/platform/privatehttp"
 )
 
 // Options configures a [Handler]. A nil *Options is equivalent to the zero value.
 type Options struct {
-	// HideValues lists key prefixes, such as "secret:", whose values no client may see, not even a local one. The page and
+	// Private declares that only operators can reach the listener that serves the page, as with "127.0.0.1:9090", and that no
+	// proxy forwards the requests of others to it. The page then shows keys, values and the text of errors to its clients. By
+	// default it hides them from every client that Allow does not accept.
+	//
+	// A private page still hides them, and refuses changes regardless of Allow, if a request comes from a page of another
+	// origin, or if its Host is not "localhost", an IP address or a host of TrustedOrigins.
+	Private bool
+
+	// HideValues lists key prefixes, such as "secret:", whose values no client may see, not even an operator. The page and
 	// the JSON still list the keys, but omit the values and their sizes. The empty prefix hides all values. The prefix "node:"
 	// hides the members' metadata. With any prefix, the page also omits the text of the errors that call handlers and codecs
 	// return, because it may quote a value.
 	HideValues []string
 
-	// Allow reports whether a request may write and delete entries, use Actions, and see the entries although it is not
-	// local. If Allow is nil, the page is read-only, and shows entries only to local requests; see "Security" in the package
-	// documentation. To let a client read but not write, accept only its GET requests.
+	// Allow reports whether a request may write and delete entries, use Actions, and see the entries although the page is not
+	// Private. If Allow is nil, the page is read-only. To let a client read but not write, accept only its GET requests.
+	//
+	// Unless the page is Private, Allow must check the client's credentials. A loopback address proves nothing, because a proxy on
+	// the same machine connects from there on behalf of anyone.
 	//
 	// Allow is called for each request, possibly concurrently. A cross-origin POST, or one with a body over 1 MiB, is rejected
 	// regardless of Allow.
@@ -41,7 +50,8 @@ type Options struct {
 	// origin is a scheme, a host and, unless it is the default, a port; any path is ignored.
 	//
 	// Set TrustedOrigins if the page is served over plain HTTP behind a reverse proxy that rewrites the Host
-	// header. In that setup the page's own forms look like cross-origin requests, and would be rejected.
+	// header. In that setup the page's own forms look like cross-origin requests, and would be rejected. Also set it to
+	// reach a Private page by a host name.
 	TrustedOrigins []string
 
 	// Actions adds custom buttons to the page, for example to stop nodes in a demo. Only clients that Allow accepts
@@ -70,16 +80,13 @@ type Options struct {
 // Handler returns an HTTP handler that serves the status page for g, which must not be nil. It works before, during
 // and after g.Run. Mount the handler at a path that ends in a slash. The handler is safe for concurrent use.
 func Handler(g *gossip.Gossip, opts *Options) http.Handler {
-	h := &handler{g: g, program: program(), turn: make(chan struct{}, 1), crossOrigin: http.NewCrossOriginProtection()}
+	h := &handler{g: g, program: program(), turn: make(chan struct{}, 1), guard: new(privatehttp.Guard)}
 	if opts != nil {
 		h.opts = *opts
 		h.opts.HideValues = slices.Clone(opts.HideValues)
 		h.opts.Actions = slices.Clone(opts.Actions)
 		for _, origin := range opts.TrustedOrigins {
-			if u, err := url.Parse(origin); err == nil {
-				origin = u.Scheme + "://" + u.Host
-			}
-			h.crossOrigin.AddTrustedOrigin(origin) // an invalid origin could never match, so ignore the error
+			h.guard.Trust(origin)
 		}
 	}
 	return h
@@ -100,23 +107,41 @@ type handler struct {
 	program string
 	turn    chan struct{} // semaphore that lets one request at a time read the node's entries
 
-	crossOrigin *http.CrossOriginProtection // rejects cross-origin POST requests
+	guard *privatehttp.Guard // recognizes the requests of other sites
 
 	// These fields are set only in the copy that forClient makes for one request.
-	isAllowed   bool   // Options.Allow accepts the request
+	isAllowed   bool   // the client may make changes
 	restriction string // why the client may see neither keys nor values, and what to do; "" if it may see them
 }
 
 // forClient returns a copy of h that shows only what the client of r may see.
 func (h *handler) forClient(r *http.Request) *handler {
 	c := *h
-	c.isAllowed = h.allow(r)
-	if err := localhttp.Check(r); err != nil && !c.isAllowed {
-		c.restriction = fmt.Sprintf("Keys, values and the text of errors are hidden, because %v. To see them, %s, "+
-			"or accept the request in inspect.Options.Allow.", err, localhttp.Remedy)
+	const hidden = "Keys, values and the text of errors are hidden"
+	foreign := h.checkPrivate(r)
+	c.isAllowed = foreign == nil && h.allow(r)
+	switch {
+	case foreign != nil:
+		c.restriction = fmt.Sprintf("%s, because %v.", hidden, foreign)
+	case !h.opts.Private && !c.isAllowed:
+		c.restriction = hidden + ". To see them, serve inspect.Handler(node.Gossip, &inspect.Options{Private: true}) " +
+			"on a listener that only operators can reach, such as 127.0.0.1:9090."
+	}
+	if c.restriction != "" {
 		c.opts.HideValues = []string{""}
 	}
 	return &c
+}
+
+// checkPrivate returns an error if the page is private, and a browser may have sent r on behalf of another site.
+func (h *handler) checkPrivate(r *http.Request) error {
+	if !h.opts.Private {
+		return nil
+	}
+	if err := h.guard.Check(r); err != nil {
+		return fmt.Errorf("%w: open the page at localhost or at its IP address, or add the origin to inspect.Options.TrustedOrigins", err)
+	}
+	return nil
 }
 
 // private returns text, which may contain a key or a value, or a placeholder if the client may see neither. Keys are as

@@ -29,7 +29,7 @@ func historyLines(t *testing.T, g *gossip.Gossip, history *inspect.History) []st
 			More  bool
 		}
 	}
-	h := inspect.Handler(g, &inspect.Options{History: history})
+	h := inspect.Handler(g, &inspect.Options{Private: true, History: history})
 	if err := json.Unmarshal([]byte(read(t, h, "/state.json")), &s); err != nil {
 		t.Fatal(err)
 	}
@@ -81,7 +81,7 @@ func TestHistory(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("the events are %q, want %q", got, want)
 		}
-		page := read(t, inspect.Handler(g, &inspect.Options{History: history}), "/")
+		page := read(t, inspect.Handler(g, &inspect.Options{Private: true, History: history}), "/")
 		if !strings.Contains(page, ">recovered<td") || !strings.Contains(page, ">link closed<td") {
 			t.Error("the page does not show the events")
 		}
@@ -105,7 +105,7 @@ func TestEventsHaveTheirOwnTimes(t *testing.T) {
 		}
 		var s struct{ Events []struct{ Time time.Time } }
 		g := create(t, net, 1)
-		if err := json.Unmarshal([]byte(read(t, inspect.Handler(g, &inspect.Options{History: history}), "/state.json")), &s); err != nil {
+		if err := json.Unmarshal([]byte(read(t, inspect.Handler(g, &inspect.Options{Private: true, History: history}), "/state.json")), &s); err != nil {
 			t.Fatal(err)
 		}
 		got := historyLines(t, g, history)

@@ -96,7 +96,7 @@ type state struct {
 
 func readState(t *testing.T, g *gossip.Gossip) (s state) {
 	t.Helper()
-	if err := json.Unmarshal([]byte(read(t, inspect.Handler(g, nil), "/state.json")), &s); err != nil {
+	if err := json.Unmarshal([]byte(read(t, inspect.Handler(g, private), "/state.json")), &s); err != nil {
 		t.Fatal(err)
 	}
 	return s
@@ -153,7 +153,7 @@ func TestKeysAndValuesAreEscaped(t *testing.T) {
 			add(t, g, key, key+evil)
 		}
 		pass(time.Second)
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		for _, target := range []string{"/", "/?q=" + url.QueryEscape(evil), "/?key=" + url.QueryEscape(evil),
 			"/?key=" + url.QueryEscape(hidden)} {
 			page := read(t, h, target)
@@ -187,7 +187,7 @@ func TestHideValues(t *testing.T) {
 		add(t, g, "secret:a", `{"password": "hunter2"}`)
 		add(t, g, "open", "shown")
 		pass(time.Second)
-		h := inspect.Handler(g, &inspect.Options{HideValues: []string{"secret:"}})
+		h := inspect.Handler(g, &inspect.Options{Private: true, HideValues: []string{"secret:"}})
 		for _, target := range []string{"/", "/?key=secret:a", "/infos.json", "/info.json?key=secret:a", "/state.json",
 			"/?q=hunter2", "/infos.json?q=hunter2"} {
 			text := read(t, h, target)
@@ -217,7 +217,7 @@ func TestDecodedValue(t *testing.T) {
 			t.Fatal(err)
 		}
 		pass(time.Second)
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		if text := read(t, h, "/info.json?key=load:1"); !strings.Contains(text, `"CPU": 0.25`) {
 			t.Errorf("a typed value is shown as %s", text)
 		}
@@ -243,7 +243,7 @@ func TestDecodedValue(t *testing.T) {
 
 func TestPaths(t *testing.T) {
 	g := create(t, gossiptest.NewNetwork(nil, nil), 1)
-	h := inspect.Handler(g, nil)
+	h := inspect.Handler(g, private)
 	mux := http.NewServeMux()
 	mux.Handle("/debug/gossip/", h)
 	mux.Handle("/a/b", http.StripPrefix("/a/b", h))
@@ -293,7 +293,7 @@ func TestPaths(t *testing.T) {
 
 // TestCompression checks that responses are compressed only for clients that accept gzip.
 func TestCompression(t *testing.T) {
-	h := inspect.Handler(create(t, gossiptest.NewNetwork(nil, nil), 1), nil)
+	h := inspect.Handler(create(t, gossiptest.NewNetwork(nil, nil), 1), private)
 	for accepted, want := range map[string]string{
 		"": "", "br": "", "identity, gzip;q=0": "", "gzip; q=0.0, *": "", "gzipped": "",
 		"gzip": "gzip", "gzip, deflate, br": "gzip", "br;q=1.0, GZIP;q=0.8": "gzip", "gzip;q=x": "gzip",
@@ -313,7 +313,7 @@ func TestPageWithoutInfos(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		for target, want := range map[string]bool{"/": true, "/?infos=no": false} {
 			page := read(t, h, target)
 			if got := strings.Contains(page, `id="info-node:1"`); got != want {
@@ -327,7 +327,7 @@ func TestPageWithoutInfos(t *testing.T) {
 }
 
 func TestPageHasEveryCounter(t *testing.T) {
-	page := read(t, inspect.Handler(create(t, gossiptest.NewNetwork(nil, nil), 1), nil), "/")
+	page := read(t, inspect.Handler(create(t, gossiptest.NewNetwork(nil, nil), 1), private), "/")
 	for _, field := range reflect.VisibleFields(reflect.TypeFor[gossip.Stats]()) {
 		if field.Type.Kind() == reflect.Uint64 && !strings.Contains(page, ">"+field.Name+"<") {
 			t.Errorf("the page does not show Stats.%s", field.Name)
@@ -351,7 +351,7 @@ func TestResponsesAreBounded(t *testing.T) {
 			add(t, g, fmt.Sprintf("small:%04d", i), strings.Repeat("<", 1000))
 		}
 		pass(time.Second)
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		for _, target := range []string{"/", "/?key=large:00", "/infos.json", "/info.json?key=large:00"} {
 			if text := read(t, h, target); len(text) > 1<<18 {
 				t.Errorf("GET %s has %d bytes", target, len(text))
@@ -402,7 +402,7 @@ func TestSearchPagination(t *testing.T) {
 			add(t, g, fmt.Sprintf("k:%03d", i), "v")
 		}
 		pass(time.Second)
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		var sizes []int
 		for after, more := "", true; more && len(sizes) < 10; {
 			var page struct {
@@ -454,7 +454,7 @@ func TestLinksHaveTraffic(t *testing.T) {
 		if len(links) != 1 || links[0].Received < 50_000 || links[0].Received > 60_000 || links[0].RoundTrip != 0.002 {
 			t.Errorf("the links are %+v, want one with more than 50,000 bytes received, and 2 ms", links)
 		}
-		page := read(t, inspect.Handler(nodes[1], nil), "/")
+		page := read(t, inspect.Handler(nodes[1], private), "/")
 		for _, want := range []string{"2.0 ms", "kB", "of all entries arrived within "} {
 			if !strings.Contains(page, want) {
 				t.Errorf("the page does not have %q", want)

@@ -26,7 +26,7 @@ func TestMetadata(t *testing.T) {
 			g = startService(t, net, name, meta).Gossip
 		}
 		pass(5 * time.Second)
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		list := decode[struct {
 			Members struct {
 				List []struct {
@@ -58,7 +58,7 @@ func TestMetadata(t *testing.T) {
 				t.Errorf("%s does not show %.40q, or does not escape it", target, want)
 			}
 		}
-		hiding := inspect.Handler(g, &inspect.Options{HideValues: []string{"node:"}})
+		hiding := inspect.Handler(g, &inspect.Options{Private: true, HideValues: []string{"node:"}})
 		if text := read(t, hiding, selecting("markup")) + read(t, hiding, "/state.json"); strings.Contains(text, "alert(") || strings.Contains(read(t, hiding, "/?member=alert"), `id="member-`) {
 			t.Error("the page shows or searches metadata despite HideValues")
 		}

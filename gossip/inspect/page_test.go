@@ -26,7 +26,7 @@ func TestApplicationKeysComeFirst(t *testing.T) {
 		nodes, _ := startAll(t, net, 120)
 		add(t, nodes[0], "node:eu", "on")
 		pass(time.Second)
-		h := inspect.Handler(nodes[0], nil)
+		h := inspect.Handler(nodes[0], private)
 		for _, test := range []struct {
 			target, first, folded string // first and folded are the first key of each list, or "" if it is empty
 			open                  bool
@@ -79,7 +79,7 @@ func TestKeysLookDifferent(t *testing.T) {
 		}
 		pass(time.Second)
 		seen := map[string]bool{}
-		page, _, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "System keys")
+		page, _, _ := strings.Cut(read(t, inspect.Handler(g, private), "/"), "System keys")
 		for _, m := range regexp.MustCompile(`#info"><bdi class="exact">([^<]*)</bdi>`).FindAllStringSubmatch(page, -1) {
 			seen[m[1]] = true
 		}
@@ -105,7 +105,7 @@ func TestLabelsAreDistinct(t *testing.T) {
 			}
 			pass(10 * time.Second)
 			labels := map[string]bool{}
-			for _, m := range regexp.MustCompile(`<text [^>]*>([^<]*)</text>`).FindAllStringSubmatch(read(t, inspect.Handler(last, nil), "/"), -1) {
+			for _, m := range regexp.MustCompile(`<text [^>]*>([^<]*)</text>`).FindAllStringSubmatch(read(t, inspect.Handler(last, private), "/"), -1) {
 				labels[m[1]] = true
 			}
 			if len(labels) != len(names) {
@@ -119,7 +119,7 @@ func TestLabelsAreDistinct(t *testing.T) {
 func TestFindMembers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 22)
-		h := inspect.Handler(nodes[0], nil)
+		h := inspect.Handler(nodes[0], private)
 		for filter, want := range map[string]int{"": 22, "WEB-1": 11, "host-22": 1, "failed": 0, "alive": 22} {
 			page := read(t, h, "/?member="+filter)
 			if got := strings.Count(page, `<tr id="member-`); got != want || strings.Count(page, `<a id="dot-`) != 22 {
@@ -164,7 +164,7 @@ func TestEventsAreSystemKeys(t *testing.T) {
 		if err := events.For(g).Publish(t.Context(), "deploy", nil, nil); err != nil {
 			t.Fatal(err)
 		}
-		application, system, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "System keys")
+		application, system, _ := strings.Cut(read(t, inspect.Handler(g, private), "/"), "System keys")
 		const key = ">" + events.KeyPrefix + "deploy:"
 		if a, s := strings.Count(application, key), strings.Count(system, key); a != 0 || s != 2 {
 			t.Errorf("%d application keys and %d system keys belong to the topic, want 0 and 2", a, s)

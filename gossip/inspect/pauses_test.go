@@ -36,7 +36,7 @@ func (n *watchedNode) Write(p []byte) (int, error) {
 // look loads the page, and returns the headline.
 func (n *watchedNode) look(s *gossiptest.Sim) string {
 	w := httptest.NewRecorder()
-	inspect.Handler(n.Gossip, nil).ServeHTTP(w, localRequest("/state.json"))
+	inspect.Handler(n.Gossip, private).ServeHTTP(w, localRequest("/state.json"))
 	var got state
 	if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil {
 		s.Fatal(err)

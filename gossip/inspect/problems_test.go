@@ -187,7 +187,7 @@ func TestLongListsSayThatTheyAreCut(t *testing.T) {
 			history.LinkDown(gossip.Peer{NodeID: 2})
 		}
 		pass(5 * time.Second)
-		page := read(t, inspect.Handler(g, &inspect.Options{History: history}), "/?key=binary")
+		page := read(t, inspect.Handler(g, &inspect.Options{Private: true, History: history}), "/?key=binary")
 		for _, want := range []string{"130 callbacks are lagging", "30 more are not shown", "Older events", "Truncated."} {
 			if !strings.Contains(page, want) {
 				t.Errorf("the page does not say %q", want)

@@ -16,7 +16,7 @@ import (
 func TestOnlyDisguisesAreEscaped(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
-		h := inspect.Handler(g, nil)
+		h := inspect.Handler(g, private)
 		for _, c := range []struct{ text, key, value string }{ // an empty key or value means the text as written
 			{text: "👩\u200d💻"},
 			{text: "❤\ufe0f\u200d🔥"},
@@ -47,7 +47,7 @@ func TestJSONHasNoControlCharacters(t *testing.T) {
 		g, _ := start(t, net, 1)
 		add(t, g, "k\u009b\x7f\u202e", "v")
 		pass(time.Second)
-		if got, want := read(t, inspect.Handler(g, nil), "/infos.json?q=k"), `"k\u009b\u007f\u202e"`; !strings.Contains(got, want) {
+		if got, want := read(t, inspect.Handler(g, private), "/infos.json?q=k"), `"k\u009b\u007f\u202e"`; !strings.Contains(got, want) {
 			t.Errorf("infos.json is %+q, want %s in it", got, want)
 		}
 	})
@@ -59,7 +59,7 @@ func TestSearchIgnoresSurroundingSpaces(t *testing.T) {
 		add(t, g, "flag:pay", "on")
 		pass(time.Second)
 		for _, target := range []string{"/?q=+pay+", "/infos.json?q=pay%C2%A0"} {
-			if !strings.Contains(read(t, inspect.Handler(g, nil), target), "flag:pay") {
+			if !strings.Contains(read(t, inspect.Handler(g, private), target), "flag:pay") {
 				t.Errorf("GET %s does not find the key", target)
 			}
 		}

@@ -25,7 +25,7 @@ func TestTopics(t *testing.T) {
 		must(t, b.Publish(t.Context(), "brief", nil, &events.Options{Retention: 2 * time.Second}))
 		add(t, b.Gossip, events.KeyPrefix+"<b>forged</b>:1:0", "not an event")
 		pass(3500 * time.Millisecond)
-		h := inspect.Handler(a.Gossip, nil)
+		h := inspect.Handler(a.Gossip, private)
 		const want = "Latest brief 0 1 0 – orders 2 2 3 3 s ago quiet 1 0 0 – Events published on this node: 1."
 		if got := section(t, h, "topics"); !strings.Contains(got, want) {
 			t.Errorf("the topics are %q, want %q", got, want)
@@ -69,7 +69,7 @@ func TestThousandsOfTopics(t *testing.T) {
 				List          []struct{ Name string }
 				More, Refused int
 			}
-		}](t, inspect.Handler(a.Gossip, nil))
+		}](t, inspect.Handler(a.Gossip, private))
 		if all := got.Topics; len(all.List) != 100 || all.List[99].Name != "room/999" || all.More != 4900 || all.Refused != 1 {
 			t.Errorf("the topics are %+v, want 100 that end with the active one, 4,900 more, and 1 refused event", all)
 		}

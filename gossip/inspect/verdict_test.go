@@ -28,7 +28,7 @@ func wantVerdict(t *testing.T, g *gossip.Gossip, level, text string) {
 	if v := readState(t, g).Verdict; v.Level != level || v.Text != text {
 		t.Errorf("verdict is %s: %q, want %s: %q", v.Level, v.Text, level, text)
 	}
-	if page := read(t, inspect.Handler(g, nil), "/"); !strings.Contains(page, html.EscapeString(text)) {
+	if page := read(t, inspect.Handler(g, private), "/"); !strings.Contains(page, html.EscapeString(text)) {
 		t.Errorf("the page does not say %q", text)
 	}
 }
@@ -42,7 +42,7 @@ func TestVerdictNearByteLimit(t *testing.T) {
 		}
 		pass(time.Second)
 		wantVerdict(t, g, "warning", "The entries are approaching the limit on bytes.")
-		_, table, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "Largest key prefixes")
+		_, table, _ := strings.Cut(read(t, inspect.Handler(g, private), "/"), "Largest key prefixes")
 		if !strings.Contains(table, ">&lt;dump&gt;:</bdi>") {
 			t.Errorf("the page does not list the largest prefix:\n%s", table)
 		}
@@ -189,7 +189,7 @@ func TestVerdictOfNodeWithoutLink(t *testing.T) {
 		if d := readState(t, g).Verdict.Details; len(d) == 0 || !strings.Contains(d[0], why.Error()) {
 			t.Errorf("details are %q, want the reason %q", d, why)
 		}
-		if page := read(t, inspect.Handler(g, nil), "/"); !strings.Contains(page, "no such host &lt;db&gt;") {
+		if page := read(t, inspect.Handler(g, private), "/"); !strings.Contains(page, "no such host &lt;db&gt;") {
 			t.Errorf("the page does not say why there is no link")
 		}
 	})
@@ -277,7 +277,7 @@ func TestVerdictOfCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	const warning = "certificate needs attention"
-	page := inspect.Handler(g.Gossip, &inspect.Options{TLS: config})
+	page := inspect.Handler(g.Gossip, &inspect.Options{Private: true, TLS: config})
 	if text := read(t, page, "/"); strings.Contains(text, warning) {
 		t.Errorf("the page warns of a good certificate:\n%s", text)
 	}
@@ -352,7 +352,7 @@ func TestVerdictOfDrainingNode(t *testing.T) {
 			"/?member=draining": `alive</span> <span class="soft">draining</span>`,
 			"/state.json":       `"draining"`,
 		} {
-			if n := strings.Count(read(t, inspect.Handler(g, nil), path), want); n != 1 {
+			if n := strings.Count(read(t, inspect.Handler(g, private), path), want); n != 1 {
 				t.Errorf("%s contains %q %d times, want once", path, want, n)
 			}
 		}
@@ -384,13 +384,13 @@ func TestVerdictWhilePlaintextIsAllowed(t *testing.T) {
 		g := nodetest.Start(t, gossip.Config{NodeID: 1, Transport: tr})
 		pass(time.Second)
 		wantVerdict(t, g, "warning", "This node allows plaintext links, so anyone who can reach it can join.")
-		if page := read(t, inspect.Handler(g, nil), "/"); !strings.Contains(page, "It has no plaintext links.") {
+		if page := read(t, inspect.Handler(g, private), "/"); !strings.Contains(page, "It has no plaintext links.") {
 			t.Error("the page of a node without links does not say that none is in plaintext")
 		}
 		nodetest.Start(t, gossip.Config{NodeID: 2, Name: "old-node", Transport: net.Listen("other"),
 			Resolvers: []resolver.Resolver{resolver.Static(tr.Addr())}})
 		pass(time.Second)
-		_, list, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "<h3>Plaintext links</h3>")
+		_, list, _ := strings.Cut(read(t, inspect.Handler(g, private), "/"), "<h3>Plaintext links</h3>")
 		if list, _, _ = strings.Cut(list, "</ul>"); !strings.Contains(list, "old-node") {
 			t.Errorf("the list of plaintext links is %q, want old-node", list)
 		}

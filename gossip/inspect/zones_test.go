@@ -19,7 +19,7 @@ import (
 func TestZones(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 7)
-		h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
+		h := inspect.Handler(nodes[0], &inspect.Options{Private: true, Nodes: func() []*gossip.Gossip { return nodes }})
 		if page := read(t, h, "/"); strings.Contains(page, "crossing") || strings.Contains(page, `"col">Zone`) {
 			t.Error("the page shows zones although no node has one")
 		}
@@ -93,7 +93,7 @@ func TestDialOnlyMember(t *testing.T) {
 			c.DialOnly, c.Name = true, "device"
 		}})
 		pass(5 * time.Second)
-		h := inspect.Handler(hub.Gossip, nil)
+		h := inspect.Handler(hub.Gossip, private)
 		if strings.Contains(read(t, h, "/"), "device at ") {
 			t.Error("the descriptor of the dial-only member is shown with an empty address")
 		}

@@ -31,7 +31,7 @@ var exempt = map[string]string{
 		gossip.Attempt.Equal gossip.DecodeError.Equal gossip.EncodeError.Equal gossip.RefusedError.Equal calls.Error.Equal
 		events.Event.Equal events.Gap.Equal events.Position.Equal members.Member.Equal`,
 	"it only changes what the page shows, or whom it serves": `inspect.Options.TrustedOrigins inspect.Options.Actions inspect.Options.Nodes
-		inspect.Options.PageOf inspect.Options.TLS`,
+		inspect.Options.PageOf inspect.Options.Private inspect.Options.TLS`,
 }
 
 // TestNoFeatureIsMissing fails if the root package, or one in the directory gossip, exports a function, method or option that the

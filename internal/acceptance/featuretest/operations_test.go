@@ -230,8 +230,7 @@ var operations = []func(r request) []any{
 		page, ready := httptest.NewRecorder(), httptest.NewRecorder()
 		r.page.ServeHTTP(page, httptest.NewRequestWithContext(r.ctx, "GET", "/", nil))
 		bootstrap := httptest.NewRequest("POST", "http://localhost/?bootstrap", nil)
-		bootstrap.RemoteAddr = "127.0.0.1:5000"
-		grapevine.ReadyHandler(r.Node).ServeHTTP(ready, bootstrap)
+		grapevine.OperatorHandler(r.Node).ServeHTTP(ready, bootstrap)
 		return all(page.Code, ready.Code)
 	},
 }

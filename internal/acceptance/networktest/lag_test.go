@@ -50,7 +50,7 @@ func (p *server) wantVerdict(t *testing.T, texts ...string) {
 	t.Helper()
 	r, w := httptest.NewRequest(http.MethodGet, "http://localhost/state.json", nil), httptest.NewRecorder()
 	r.RemoteAddr = "127.0.0.1:5000"
-	inspect.Handler(p.Gossip, nil).ServeHTTP(w, r)
+	inspect.Handler(p.Gossip, &inspect.Options{Private: true}).ServeHTTP(w, r)
 	var state struct{ Verdict json.RawMessage }
 	must(t, json.Unmarshal(w.Body.Bytes(), &state))
 	for _, text := range texts {

@@ -62,7 +62,7 @@ func TestStalledStoreIsAnError(t *testing.T) {
 				}
 				request, page := httptest.NewRequest("GET", "http://localhost/", nil), httptest.NewRecorder()
 				request.RemoteAddr = "127.0.0.1:5000"
-				inspect.Handler(g, nil).ServeHTTP(page, request)
+				inspect.Handler(g, &inspect.Options{Private: true}).ServeHTTP(page, request)
 				if !strings.Contains(page.Body.String(), "the store has stalled") {
 					t.Errorf("the page does not show the stall:\n%s", page.Body)
 				}

@@ -66,7 +66,7 @@ func main() {
 	}()
 
 	mux := http.NewServeMux()
-	mux.Handle("/", inspect.Handler(first.Gossip, nil))
+	mux.Handle("/", inspect.Handler(first.Gossip, &inspect.Options{Private: true}))
 	mux.HandleFunc("POST /break", func(http.ResponseWriter, *http.Request) {
 		broken.Store(true)
 		check(second.SetMeta([]byte(`<script>alert("update")</script>`)))

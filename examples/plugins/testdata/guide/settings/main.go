@@ -35,7 +35,9 @@ func main() {
 	if name == "" || dir == "" {
 		log.Fatal("set NODE_NAME and DATA_DIR") // a directory belongs to one name
 	}
-	private, err := net.Listen("tcp", cmp.Or(os.Getenv("LISTEN"), "127.0.0.1:9090"))
+	clients, err := net.Listen("tcp", cmp.Or(os.Getenv("LISTEN"), "127.0.0.1:8080"))
+	check(err)
+	private, err := net.Listen("tcp", cmp.Or(os.Getenv("ADMIN"), "127.0.0.1:9090"))
 	check(err)
 
 	inbox := "settings-" + rand.Text()
@@ -51,9 +53,10 @@ func main() {
 		Seeds:     []string{"redis:*"},
 		WaitReady: true,
 		Setup: func(node *grapevine.Node) error {
-			http.Handle("/ready", grapevine.ReadyHandler(node)) // says why Start is waiting, and can end the wait
+			http.Handle("/ready", grapevine.ReadyHandler(node))
 			http.Handle("/settings/{name}", settings(node))
-			go server.Serve(private)
+			go server.Serve(clients)
+			go http.Serve(private, grapevine.OperatorHandler(node)) // says why Start is waiting, and can end the wait
 			return nil
 		},
 	})
