@@ -102,6 +102,7 @@ func listen(address string, config *tls.Config, advertise string) (*Transport, e
 	}
 	t.Transport, err = streamtransport.Listen("", &streamtransport.Options{
 		Listener: l, Dialer: t.dial, Advertise: transport.MakeAddr("udp", advertise),
+		AllowPlaintext: true, // QUIC has already encrypted each connection, and verified its client
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.Close(), t.release())

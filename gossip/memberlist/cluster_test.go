@@ -215,7 +215,7 @@ func (m *member) start(stage byte) (err error) {
 // startNative uses only the names that the package comment promises.
 func (m *member) startNative() error {
 	opts := streamtransport.Options{
-		Listener: m.host.ListenPort(port), Advertise: transport.MakeAddr("tcp", address(m.index)),
+		Listener: m.host.ListenPort(port), Advertise: transport.MakeAddr("tcp", address(m.index)), AllowPlaintext: true,
 		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
 			return m.host.DialContext(ctx, "tcp", to.String())
 		},
@@ -225,7 +225,7 @@ func (m *member) startNative() error {
 		if err != nil {
 			return err
 		}
-		opts.TLS = keys.TLS()
+		opts.TLS, opts.AllowPlaintext = keys.TLS(), false
 	}
 	t, err := streamtransport.Listen("", &opts)
 	if err != nil {

@@ -52,8 +52,9 @@ func newKeys(conf *Config) (k *keys, err error) {
 }
 
 // secure adds the keys to opts. A link carries data both ways, so it may be in plaintext only if memberlist would both
-// send and accept plaintext.
+// send and accept plaintext. Without keys, memberlist admits everyone on the same port, and so does the bridge.
 func (k *keys) secure(opts *streamtransport.Options) {
+	opts.AllowPlaintext = true
 	if k.ring != nil {
 		opts.TLS, opts.AllowPlaintext = k.ring.TLS(), !k.conf.GossipVerifyIncoming && !k.conf.GossipVerifyOutgoing
 	}

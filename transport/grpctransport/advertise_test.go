@@ -49,7 +49,9 @@ func TestAdvertisedWildcard(t *testing.T) {
 			"Listen": func() (*grpctransport.Transport, error) {
 				return grpctransport.Listen("127.0.0.1:0", &grpctransport.Options{Advertise: a})
 			},
-			"Register": func() (*grpctransport.Transport, error) { return grpctransport.Register(grpc.NewServer(), a, nil) },
+			"Register": func() (*grpctransport.Transport, error) {
+				return grpctransport.Register(grpc.NewServer(), a, plaintext)
+			},
 		} {
 			n, err := make()
 			if err == nil {

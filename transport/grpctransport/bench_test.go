@@ -22,7 +22,7 @@ func BenchmarkOneWay(b *testing.B) {
 		{"own", func() *grpctransport.Transport { return listen(b, nil) },
 			func() *grpctransport.Transport { return listen(b, nil) }},
 		{"shared", func() *grpctransport.Transport { return listen(b, nil) },
-			func() *grpctransport.Transport { n, _ := register(b, nil, nil); return n }},
+			func() *grpctransport.Transport { n, _ := register(b, plaintext, nil); return n }},
 		{"tls", func() *grpctransport.Transport { return listen(b, secured(b, certs, "a")) },
 			func() *grpctransport.Transport { return listen(b, secured(b, certs, "b")) }},
 	} {

@@ -367,7 +367,7 @@ func TestListenerFails(t *testing.T) {
 
 // TestStopSharedServer stops a shared server as the documentation of Register describes, while a link is open.
 func TestStopSharedServer(t *testing.T) {
-	n, s := register(t, nil, nil)
+	n, s := register(t, plaintext, nil)
 	dialed, accepted := connect(t, listen(t, nil), n)
 	n.Close()
 	s.GracefulStop()
@@ -382,7 +382,7 @@ func TestStopSharedServer(t *testing.T) {
 // TestSharedServerOutlivesTransport checks that a shared server keeps running, and refuses new links, after the transport
 // is closed.
 func TestSharedServerOutlivesTransport(t *testing.T) {
-	n, _ := register(t, nil, nil)
+	n, _ := register(t, plaintext, nil)
 	cc := client(t, n.Addr().String())
 	n.Close()
 	stream, err := gossipgrpc.NewGossipClient(cc).Connect(t.Context())
@@ -397,7 +397,7 @@ func TestSharedServerOutlivesTransport(t *testing.T) {
 // TestSharedServerStopsFirst checks that both sides of a link notice when the application stops the shared server
 // without closing the transport.
 func TestSharedServerStopsFirst(t *testing.T) {
-	n, s := register(t, nil, nil)
+	n, s := register(t, plaintext, nil)
 	dialed, accepted := connect(t, listen(t, nil), n)
 	s.Stop()
 	for who, l := range map[string]transport.Link{"dialer": dialed, "acceptor": accepted} {

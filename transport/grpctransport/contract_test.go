@@ -217,7 +217,7 @@ func newEmbedder(t *testing.T, opts ...grpc.ServerOption) embedder {
 		// sent, as happens when the suite replays a recorded connection. Fixed windows turn the sizing off.
 		opts = append(opts, grpc.InitialWindowSize(1<<20), grpc.InitialConnWindowSize(2<<20))
 	}
-	n, s := register(t, nil, func(s *grpc.Server) { grpc_health_v1.RegisterHealthServer(s, health.NewServer()) }, opts...)
+	n, s := register(t, plaintext, func(s *grpc.Server) { grpc_health_v1.RegisterHealthServer(s, health.NewServer()) }, opts...)
 	return embedder{n, s}
 }
 

@@ -36,7 +36,7 @@ func TestDialFails(t *testing.T) {
 		{"unknown network", func(*testing.T) transport.Addr { return transport.MakeAddr("pigeon", "coop") }, true, codes.Unavailable},
 		{"no gossip service", func(t *testing.T) transport.Addr { return server(t) }, false, codes.Unimplemented},
 		{"interceptor denies", func(t *testing.T) transport.Addr {
-			n, _ := register(t, nil, nil, grpc.StreamInterceptor(
+			n, _ := register(t, plaintext, nil, grpc.StreamInterceptor(
 				func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
 					return status.Error(codes.PermissionDenied, "not\nyou\x1b[2J")
 				}))
@@ -71,7 +71,7 @@ func TestDialFails(t *testing.T) {
 // TestReasonOutlivesClose checks that Recv reports why a server rejected a link, even if the sender closes the link
 // first. A node does that when Send fails, and Send's error does not include the status.
 func TestReasonOutlivesClose(t *testing.T) {
-	n, _ := register(t, nil, nil, grpc.StreamInterceptor(
+	n, _ := register(t, plaintext, nil, grpc.StreamInterceptor(
 		func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
 			return status.Error(codes.Unauthenticated, "no token")
 		}))

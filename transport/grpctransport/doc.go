@@ -19,8 +19,8 @@
 //
 // # TLS
 //
-// Only a loopback address or a Unix socket needs neither shared keys nor certificates; see [Listen]. A shared server is
-// as secure as its own credentials. With mutual TLS, nodes accept only peers that have a certificate from your CA:
+// Only a loopback address or a Unix socket needs neither shared keys nor certificates; see [Listen]. A shared server needs
+// them on any address; see [Register]. With mutual TLS, nodes accept only peers that have a certificate from your CA:
 //
 //	secure, err := transport.LoadTLS("ca.pem", "node.pem", "node.key")
 //	if err != nil {
@@ -54,7 +54,7 @@
 // transport.ErrUnauthorized. The rejecting node never sees the link, so the interceptor should log the rejection.
 //
 // Use TLS, not a header, to keep out unauthorized peers. A node sends the header to every address that it dials,
-// and a header does not authenticate the server.
+// and a header does not authenticate the server. If a header is all that guards a shared server, set Options.AllowPlaintext.
 //
 // # Limits
 //
@@ -107,6 +107,7 @@
 //
 //   - OK if this node closed the link;
 //   - UNAVAILABLE if the node is stopping, or if [transport.Keyring.CloseRemoved] has closed the link;
+//   - UNAUTHENTICATED if the client is not verified;
 //   - UNIMPLEMENTED if the method path lacks its leading slash;
 //   - RESOURCE_EXHAUSTED if the accept backlog is full or a message was too large.
 //

@@ -222,7 +222,7 @@ func TestServeHTTP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory()
 		s := grpc.NewServer()
-		n, err := grpctransport.Register(s, transport.MakeAddr("memory", "node"), nil)
+		n, err := grpctransport.Register(s, transport.MakeAddr("memory", "node"), plaintext)
 		if err != nil {
 			t.Fatal(err)
 		}

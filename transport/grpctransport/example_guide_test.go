@@ -31,7 +31,7 @@ func Example_sharedServer() {
 		}
 		advertise := listener.Addr().String() // A listener on all interfaces has no address that peers can dial.
 
-		server := grpc.NewServer(grpc.Creds(credentials.NewTLS(secure))) // Any client that the server admits can join the cluster.
+		server := grpc.NewServer(grpc.Creds(credentials.NewTLS(secure))) // Any client that the server verifies can join the cluster.
 		t, err := grpctransport.Register(server, transport.MakeAddr("tcp", advertise), &grpctransport.Options{TLS: secure})
 		if err != nil {
 			log.Fatal(err)

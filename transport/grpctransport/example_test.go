@@ -2,12 +2,14 @@ package grpctransport_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log"
 	"net"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	"google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
@@ -73,12 +75,16 @@ func ExampleRegister() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	server := grpc.NewServer()
+	keys, err := transport.NewKeyring([]byte(rand.Text())) // In a real cluster, all nodes have the same key.
+	if err != nil {
+		log.Fatal(err)
+	}
+	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(keys.TLS())))
 	grpc_health_v1.RegisterHealthServer(server, health.NewServer())
 
 	// In a real cluster, use an address that other machines can dial, such as "node-1.example.org:7946".
 	here := transport.MakeAddr("tcp", listener.Addr().String())
-	node, err := grpctransport.Register(server, here, nil)
+	node, err := grpctransport.Register(server, here, &grpctransport.Options{TLS: keys.TLS()})
 	if err != nil {
 		log.Fatal(err)
 	}

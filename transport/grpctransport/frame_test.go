@@ -29,9 +29,9 @@ func TestSharedFrames(t *testing.T) {
 		node func() *grpctransport.Transport
 	}{
 		{"own", func() *grpctransport.Transport { return listen(t, nil) }},
-		{"shared", func() *grpctransport.Transport { n, _ := register(t, nil, nil); return n }},
+		{"shared", func() *grpctransport.Transport { n, _ := register(t, plaintext, nil); return n }},
 		{"vtprotobuf", func() *grpctransport.Transport {
-			n, _ := register(t, nil, nil, grpc.ForceServerCodec(vtCodec{}))
+			n, _ := register(t, plaintext, nil, grpc.ForceServerCodec(vtCodec{}))
 			return n
 		}},
 	} {
@@ -74,7 +74,7 @@ func TestSharedFrames(t *testing.T) {
 // TestTooLarge checks that a link stays open after sending frames at and above the size limit.
 func TestTooLarge(t *testing.T) {
 	const limit = 100_000
-	opts := &grpctransport.Options{MaxFrame: limit}
+	opts := &grpctransport.Options{MaxFrame: limit, AllowPlaintext: true}
 	own := listen(t, opts)
 	shared, _ := register(t, opts, nil)
 	for name, n := range map[string]*grpctransport.Transport{"own": own, "shared": shared} {
@@ -100,7 +100,7 @@ func TestTooLarge(t *testing.T) {
 // that both sides learn the reason.
 func TestPeerSendsTooMuch(t *testing.T) {
 	const limit = 100_000
-	tight := &grpctransport.Options{MaxFrame: limit}
+	tight := &grpctransport.Options{MaxFrame: limit, AllowPlaintext: true}
 	for _, tt := range []struct {
 		name     string
 		from, to func() *grpctransport.Transport
@@ -111,7 +111,10 @@ func TestPeerSendsTooMuch(t *testing.T) {
 		{"dialer to shared", func() *grpctransport.Transport { return listen(t, nil) },
 			func() *grpctransport.Transport { n, _ := register(t, tight, nil); return n }, true},
 		{"dialer to shared with a tighter server", func() *grpctransport.Transport { return listen(t, nil) },
-			func() *grpctransport.Transport { n, _ := register(t, nil, nil, grpc.MaxRecvMsgSize(limit)); return n }, true},
+			func() *grpctransport.Transport {
+				n, _ := register(t, plaintext, nil, grpc.MaxRecvMsgSize(limit))
+				return n
+			}, true},
 		{"own to dialer", func() *grpctransport.Transport { return listen(t, tight) },
 			func() *grpctransport.Transport { return listen(t, nil) }, false},
 	} {

@@ -33,6 +33,9 @@ func listen(t testing.TB, opts *grpctransport.Options) *grpctransport.Transport 
 	return tr
 }
 
+// plaintext is the options of a shared server without credentials.
+var plaintext = &grpctransport.Options{AllowPlaintext: true}
+
 // register returns a Transport and its shared server, which serves on the loopback interface until the test
 // finishes. addServices, if not nil, registers additional services.
 func register(t testing.TB, opts *grpctransport.Options, addServices func(*grpc.Server), server ...grpc.ServerOption) (*grpctransport.Transport, *grpc.Server) {
@@ -209,9 +212,9 @@ var servers = []struct {
 	node func(t *testing.T) *grpctransport.Transport
 }{
 	{"own", func(t *testing.T) *grpctransport.Transport { return listen(t, nil) }},
-	{"shared", func(t *testing.T) *grpctransport.Transport { n, _ := register(t, nil, nil); return n }},
+	{"shared", func(t *testing.T) *grpctransport.Transport { n, _ := register(t, plaintext, nil); return n }},
 	{"vtprotobuf", func(t *testing.T) *grpctransport.Transport {
-		n, _ := register(t, nil, nil, grpc.ForceServerCodec(vtCodec{}))
+		n, _ := register(t, plaintext, nil, grpc.ForceServerCodec(vtCodec{}))
 		return n
 	}},
 }

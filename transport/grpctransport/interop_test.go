@@ -126,7 +126,7 @@ func TestSharedServerOptions(t *testing.T) {
 		"stats":                   grpc.StatsHandler(printer{}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			n, _ := register(t, nil, nil, option)
+			n, _ := register(t, plaintext, nil, option)
 			from := listen(t, nil)
 			var accepting sync.WaitGroup
 			accepting.Go(func() {
@@ -160,7 +160,7 @@ func (printer) HandleRPC(_ context.Context, s stats.RPCStats) {
 
 // TestReflection checks that the service descriptor is registered where server reflection looks for it.
 func TestReflection(t *testing.T) {
-	_, s := register(t, nil, nil)
+	_, s := register(t, plaintext, nil)
 	service := protoreflect.FullName("grapevine.gossip.v1.Gossip")
 	path, _ := s.GetServiceInfo()[string(service)].Metadata.(string)
 	file, err := protoregistry.GlobalFiles.FindFileByPath(path)
@@ -174,7 +174,7 @@ func TestReflection(t *testing.T) {
 
 // TestOtherServices calls another service on a server that is shared with gossip.
 func TestOtherServices(t *testing.T) {
-	n, _ := register(t, nil, func(s *grpc.Server) { grpc_health_v1.RegisterHealthServer(s, health.NewServer()) })
+	n, _ := register(t, plaintext, func(s *grpc.Server) { grpc_health_v1.RegisterHealthServer(s, health.NewServer()) })
 	dialed, accepted := connect(t, listen(t, nil), n)
 	echo(t, accepted)
 	exchange(t, dialed)
@@ -214,7 +214,7 @@ func checkHealth(t *testing.T, n transport.Transport) {
 func TestInterceptorsSeeMessages(t *testing.T) {
 	sent := &seen{t: t}
 	received := &seen{t: t}
-	n, _ := register(t, nil, nil, grpc.StreamInterceptor(
+	n, _ := register(t, plaintext, nil, grpc.StreamInterceptor(
 		func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 			return handle(srv, watchedServer{s, received})
 		}))
@@ -297,7 +297,7 @@ func (w watchedClient) SendMsg(m any) error {
 // TestInterceptorSeesGarbage sends a malformed message through an interceptor that inspects it.
 func TestInterceptorSeesGarbage(t *testing.T) {
 	received := &seen{t: t}
-	n, _ := register(t, nil, nil, grpc.StreamInterceptor(
+	n, _ := register(t, plaintext, nil, grpc.StreamInterceptor(
 		func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 			return handle(srv, watchedServer{s, received})
 		}))

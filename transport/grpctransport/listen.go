@@ -8,7 +8,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb/gossipgrpc"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
-	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -20,8 +19,8 @@ import (
 //
 // Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
 // transport.Keyring or transport.LoadTLS, or Options.ServerCredentials. Otherwise the error wraps gossip.ErrConfig, unless
-// Options.AllowPlaintext is set. The same applies to an Options.Listener that is a [*net.TCPListener]. Any other type must
-// protect itself.
+// Options.AllowPlaintext is set. The same applies to an Options.Listener of any type whose Addr is a TCP, UDP or other IP
+// address beyond loopback.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -40,11 +39,9 @@ func listen(address string, opts *Options) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	if o.Listener != nil {
-		listener = guard.NewListener(listener)
-	}
 	o.Listener, o.Advertise = listener, choice.Addr
 	t := newTransport(o)
+	t.needsCertificate = opts.hasSecureCredentials() && endpoint.IsExposed(listener.Addr())
 	t.server = newServer(o, t.refused, func(err error) { t.report(t.Addr(), err) })
 	t.register(t.server.grpc)
 	t.work.Go(func() { t.shutdown(t.server.grpc.Serve(t.server.listener)) })
@@ -54,6 +51,10 @@ func listen(address string, opts *Options) (*Transport, error) {
 // Register adds the gossip service to s, a server that the application shares with its other services, and returns
 // the Transport for it. Peers dial advertise, which must include a host and a port. Call Register before s starts
 // serving, and only once per server; otherwise gRPC terminates the program.
+//
+// A stream becomes a link only if its client is verified, whatever its address: s has verified its certificate against a CA,
+// or it has a key of the transport.Keyring from which Options.TLS comes. Other streams get status UNAUTHENTICATED. If the Options
+// have no credentials with which to dial, the error wraps gossip.ErrConfig. Options.AllowPlaintext lifts both rules.
 //
 // The credentials, limits, keepalive settings and interceptors of s apply to incoming links. If s limits messages
 // to less than 4 MiB, set Options.MaxFrame to that limit.

@@ -49,7 +49,7 @@ func TestListenerMistakes(t *testing.T) {
 			t.Run(method+"/"+m.Name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					l := badListener{newMemory(), method, m.Make}
-					// With these options, only gRPC calls Addr.
+					// With these options, Listen needs Addr only to judge who can connect.
 					tr := listen(t, &grpctransport.Options{Listener: l, Dialer: l.dial, Advertise: l.memory.Addr().(transport.Addr)})
 					synctest.Wait()
 					if method == "Close" {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/guard"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -22,8 +23,8 @@ const minMaxFrame = 64 << 10
 // limit of 4 MiB, minus 4 KiB for any overhead that a proxy counts toward that limit.
 const DefaultMaxFrame = 4<<20 - 4<<10
 
-// Options configures a [Transport]. The zero value and a nil *Options are valid, and give plaintext links without
-// authentication, which [Listen] allows only within one machine. Listen and [Register] do not retain or modify the Options.
+// Options configures a [Transport]. The zero value and a nil *Options give plaintext links without authentication, which
+// [Listen] allows only within one machine, and [Register] refuses. Listen and Register do not retain or modify the Options.
 type Options struct {
 	// MaxFrame is the maximum size in bytes of a frame that is sent or received. Zero means [DefaultMaxFrame],
 	// which is 4 KiB less than 4 MiB. Any other value must be at least 65,536.
@@ -42,8 +43,9 @@ type Options struct {
 	// default to plaintext. If TLS is set, those two fields must be nil.
 	//
 	// The configuration must have a certificate. Create it from PEM files with transport.LoadTLS, or from shared keys
-	// with transport.Keyring. The peer's name is verified as described for DialCredentials. With Register, TLS
-	// applies only to dialed links, because the shared server has its own credentials.
+	// with transport.Keyring. The peer's name is verified as described for DialCredentials. With Register, the
+	// shared server has its own credentials for accepted links. If TLS verifies clients by callbacks instead of CAs, as that of
+	// a Keyring does, Register also calls them for each accepted link.
 	TLS *tls.Config
 
 	// DialTLS, if not nil, is used instead of TLS for dialed links. It is for applications that have separate
@@ -70,7 +72,7 @@ type Options struct {
 	Dialer func(ctx context.Context, to transport.Addr) (net.Conn, error)
 
 	// The remaining fields configure the server that Listen starts. Register returns an error if any of them is
-	// set.
+	// set, except for AllowPlaintext.
 
 	// Advertise is the address that Addr returns and that peers dial. The zero Addr means the listening address. A
 	// TCP address without a port gets the listening port, unless Dialer is set.
@@ -89,13 +91,15 @@ type Options struct {
 	// dials with TLS, and dials again in plaintext only if the peer responds in plaintext, never after a timeout or a
 	// rejected certificate or key.
 	//
-	// A shared server has its own credentials, so the option cannot apply to it. Use Listen on another port until all
-	// nodes have changed, and then return to Register.
+	// With Register, it lets every client that the shared server admits join the cluster. Set it if an interceptor, a service
+	// mesh or credentials other than TLS authenticate the clients. It changes neither what that server accepts nor how links are
+	// dialed, so to turn encryption on or off, use Listen on another port until all nodes have changed.
 	AllowPlaintext bool
 
 	// ServerCredentials secure accepted links. Nil means plaintext. Setting only one of DialCredentials and
 	// ServerCredentials is usually a mistake, so Listen returns an error. If it is intended, set the other to
-	// insecure.NewCredentials(). The credentials must authenticate clients, which Listen cannot check.
+	// insecure.NewCredentials(). The credentials must authenticate clients. Listen cannot check how they do that, but beyond
+	// loopback it refuses a TLS client that has presented no certificate.
 	ServerCredentials credentials.TransportCredentials
 
 	// ServerOptions are applied after this package's own options and override them, except for the codec, the
@@ -161,9 +165,12 @@ func (o *Options) checkListen(address string) error {
 		endpoint.CheckAdvertised(o.Advertise), credsErr, plaintextErr)
 }
 
-// hasSecureCredentials reports whether ServerCredentials is set to anything other than insecure.NewCredentials().
-func (o *Options) hasSecureCredentials() bool {
-	return o.ServerCredentials != nil && o.ServerCredentials.Info().SecurityProtocol != "insecure"
+// hasSecureCredentials reports whether ServerCredentials is secure. o may be nil.
+func (o *Options) hasSecureCredentials() bool { return o != nil && isSecure(o.ServerCredentials) }
+
+// isSecure reports whether c is anything other than nil or insecure.NewCredentials().
+func isSecure(c credentials.TransportCredentials) bool {
+	return c != nil && c.Info().SecurityProtocol != "insecure"
 }
 
 // checkClients returns the error with which Listen refuses an address beyond loopback, or nil if any address will do.
@@ -179,15 +186,14 @@ func (o *Options) checkClients() error {
 
 func (o *Options) checkRegister() error {
 	if o == nil {
-		return nil
+		o = new(Options)
 	}
 	errs := []error{o.checkShared()}
 	if o.TLS != nil {
 		errs = append(errs, endpoint.CheckTLS(o.TLS, o.DialTLS))
 	}
-	if o.AllowPlaintext {
-		errs = append(errs, errors.New("AllowPlaintext is only valid with Listen, because a shared server has its own "+
-			"credentials: use Listen on another port while encryption is being turned on or off"))
+	if !o.AllowPlaintext && o.TLS == nil && o.DialTLS == nil && !isSecure(o.DialCredentials) {
+		errs = append(errs, fmt.Errorf("%w: %w: %s", plugin.ErrConfig, endpoint.ErrNoTLS, sharedRemedy))
 	}
 	for _, field := range []struct {
 		name string

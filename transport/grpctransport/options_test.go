@@ -65,7 +65,8 @@ func TestRegisterOptions(t *testing.T) {
 		opts      *grpctransport.Options
 		want      string
 	}{
-		{"nothing", grpc.NewServer(), here, nil, ""},
+		{"nothing", grpc.NewServer(), here, nil, "or set Options.AllowPlaintext"},
+		{"plaintext", grpc.NewServer(), here, plaintext, ""},
 		{"all for registering", grpc.NewServer(), here, &grpctransport.Options{MaxFrame: 65536, DialCredentials: creds}, ""},
 		{"TLS", grpc.NewServer(), here, &grpctransport.Options{TLS: config}, ""},
 		{"TLS twice", grpc.NewServer(), here, &grpctransport.Options{TLS: config, DialCredentials: creds}, "TLS cannot be combined with DialCredentials"},

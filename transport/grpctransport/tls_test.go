@@ -66,7 +66,7 @@ func TestIdentity(t *testing.T) {
 // TestRegisterDialTLS checks that DialTLS alone is sufficient for a Transport on a shared server.
 func TestRegisterDialTLS(t *testing.T) {
 	a := testca.New(t)
-	n, _ := register(t, &grpctransport.Options{DialTLS: a.Mutual(t, testca.Named("node-1"))}, nil)
+	n, _ := register(t, &grpctransport.Options{DialTLS: a.Mutual(t, testca.Named("node-1")), AllowPlaintext: true}, nil)
 	if _, accepted := connect(t, n, listen(t, secured(t, a, "node-2"))); accepted.Peer().Identity != "node-1" {
 		t.Errorf("Identity = %q, want node-1", accepted.Peer().Identity)
 	}

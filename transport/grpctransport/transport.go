@@ -33,6 +33,8 @@ type Transport struct {
 	stop     sync.Once
 	work     sync.WaitGroup // counts open client connections and running handlers
 
+	needsCertificate bool // the server that Listen started is exposed, and relies on Options.ServerCredentials
+
 	mu      sync.Mutex         // guards the fields below
 	links   map[*link]struct{} // all open links; nil once the transport is closed
 	failure error              // the error with which the server stopped unexpectedly, if any
@@ -62,8 +64,10 @@ func (t *Transport) Addr() transport.Addr { return t.opts.Advertise }
 // which also apply.
 func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }
 
-// AllowsPlaintext reports whether both Options.AllowPlaintext and Options.TLS are set.
-func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext && t.opts.TLS != nil }
+// AllowsPlaintext reports whether the Transport is from [Listen], and both Options.AllowPlaintext and Options.TLS are set.
+func (t *Transport) AllowsPlaintext() bool {
+	return t.server != nil && t.opts.AllowPlaintext && t.opts.TLS != nil
+}
 
 // Accept returns the next link that a peer has dialed, in order of arrival. If the listener of a Transport from
 // [Listen] fails permanently, the transport closes all of its links, and the error wraps both transport.ErrClosed
@@ -95,6 +99,10 @@ func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 	if l.isDone() && errors.Is(l.cause, errKeyRemoved) {
 		t.report(l.peer.Addr, endpoint.ErrKeyRemoved)
 		return l.cause
+	}
+	if err := t.checkClient(ctx); err != nil {
+		t.report(l.peer.Addr, err)
+		return status.Error(codes.Unauthenticated, err.Error())
 	}
 	// Send the response header now. Otherwise gRPC would send it only with the first frame, and a client that waits
 	// for the header would block until then.
@@ -220,6 +228,7 @@ func (t *Transport) Close() error {
 
 // OnRefused registers f to be called for each incoming connection whose TLS handshake fails. Clients that just
 // disconnect, as health checks do, are not reported. A Transport from [Register] does not see the handshakes.
+// f is also called for each stream that is refused because its client is not verified.
 //
 // While the listener of [Listen] cannot accept connections, as when the process has no file descriptors left, f is also
 // called every ten seconds, with the transport's own address as from.

@@ -138,8 +138,8 @@ func TestUnaryDeadline(t *testing.T) {
 
 // TestUnaryRefused checks the statuses of calls that are rejected before they become links.
 func TestUnaryRefused(t *testing.T) {
-	shared, _ := register(t, &grpctransport.Options{MaxFrame: 64 << 10}, nil)
-	closed, _ := register(t, nil, nil)
+	shared, _ := register(t, &grpctransport.Options{MaxFrame: 64 << 10, AllowPlaintext: true}, nil)
+	closed, _ := register(t, plaintext, nil)
 	closed.Close()
 	for _, tt := range []struct {
 		name string

@@ -54,6 +54,9 @@
 //   - A Dialer that pools connections, as with a stream multiplexer, sends the keepalives that the method Dial of
 //     [transport.Transport] describes.
 //
+// If the listener's Addr is an IP address beyond loopback, and its connections authenticate their clients without Options.TLS,
+// set Options.AllowPlaintext.
+//
 // # Limits
 //
 // At most 256 incoming connections can be in their handshake, and a new one closes the oldest. At most 64 links can

@@ -41,7 +41,8 @@ type Options struct {
 	DialTLS *tls.Config
 
 	// AllowPlaintext lets anyone who can reach the node join the cluster. Without it, Listen refuses an address that
-	// other machines can reach, unless TLS verifies clients.
+	// other machines can reach, unless TLS verifies clients. Set it without TLS for a Listener that authenticates its
+	// clients itself, which Listen cannot see.
 	//
 	// Together with TLS, it lets the transport also link to peers without TLS, so that encryption can be turned on or
 	// off one node at a time; see [transport.PlaintextAllower]. The transport then accepts both kinds of connection. It
@@ -60,7 +61,8 @@ type Options struct {
 
 	// Listener, if not nil, supplies incoming connections, and the address passed to Listen must be empty. The
 	// Transport takes ownership of the listener and closes it. If TLS is set, the Transport adds it to
-	// the listener's connections. Connections that are already secure can implement [Authenticated] instead.
+	// the listener's connections. Connections that are already secure can implement [Authenticated] instead, and then
+	// need AllowPlaintext if the listener's Addr is beyond loopback.
 	Listener net.Listener
 
 	// Dialer opens the connection for a dialed link. Nil means a dialer that supports the networks "tcp" and "unix" and

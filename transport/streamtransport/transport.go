@@ -67,7 +67,7 @@ var (
 //
 // Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
 // transport.Keyring or transport.LoadTLS. Otherwise the error wraps gossip.ErrConfig, unless Options.AllowPlaintext is
-// set. The same applies to an Options.Listener that is a [*net.TCPListener]. Any other type must protect itself.
+// set. The same applies to an Options.Listener of any type whose Addr is a TCP, UDP or other IP address beyond loopback.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -89,9 +89,6 @@ func listen(address string, opts *Options) (*Transport, error) {
 	listener, choice, err := endpoint.Listen(address, o.Listener, o.Advertise, hasDialer, ifExposed)
 	if err != nil {
 		return nil, err
-	}
-	if o.Listener != nil {
-		listener = guard.NewListener(listener)
 	}
 	o.Listener, o.Advertise = listener, choice.Addr
 	t := &Transport{opts: o, doubt: choice.Doubt, accepted: make(chan *link, backlog), conns: make(map[net.Conn]struct{})}

@@ -55,7 +55,7 @@ func TestCallsOverSockets(t *testing.T) {
 			}
 			server := grpc.NewServer()
 			t.Cleanup(server.GracefulStop) // hangs if a call connection outlives its node
-			cfg.Transport, err = grpctransport.Register(server, transport.MakeAddr("tcp", l.Addr().String()), nil)
+			cfg.Transport, err = grpctransport.Register(server, transport.MakeAddr("tcp", l.Addr().String()), &grpctransport.Options{AllowPlaintext: true})
 			go server.Serve(l)
 			return err
 		}},

@@ -90,8 +90,9 @@ func serve(
 	t *testing.T, l net.Listener, shared bool, opts *grpctransport.Options,
 ) transport.Transport {
 	t.Helper()
+	own := *opts
+	own.AllowPlaintext = true
 	if !shared {
-		own := *opts
 		own.Listener = l
 		tr, err := grpctransport.Listen("", &own)
 		if err != nil {
@@ -100,8 +101,7 @@ func serve(
 		return tr
 	}
 	s := grpc.NewServer()
-	tr, err := grpctransport.Register(s, transport.MakeAddr(l.Addr().Network(), l.Addr().String()),
-		opts)
+	tr, err := grpctransport.Register(s, transport.MakeAddr(l.Addr().Network(), l.Addr().String()), &own)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -157,7 +157,7 @@ func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) erro
 			advertised = transport.MakeAddr("tcp", p.host+":7946")
 		}
 		cfg.Transport, err = streamtransport.Listen("", &streamtransport.Options{
-			Listener: p.m, Advertise: advertised, TLS: p.tls,
+			Listener: p.m, Advertise: advertised, TLS: p.tls, AllowPlaintext: p.tls == nil,
 			Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) { return d.connect(ctx, p, to.String()) },
 		})
 		switch {

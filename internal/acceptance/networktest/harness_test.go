@@ -80,7 +80,7 @@ func (s *site) startAt(id, at int) *server {
 	s.t.Helper()
 	p := &server{machine: s.plug(id, address(at).String(), s.rate)}
 	tr, err := streamtransport.Listen("", &streamtransport.Options{
-		Listener: p.machine, Advertise: address(at),
+		Listener: p.machine, Advertise: address(at), AllowPlaintext: true,
 		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
 			return s.dial(ctx, p.machine, to.String())
 		},

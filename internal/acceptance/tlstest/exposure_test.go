@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"golang.org/x/net/netutil"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -90,11 +91,6 @@ func TestTLSMustVerifyClients(t *testing.T) {
 	loaded, err := transport.LoadTLS(ca.Save(t, t.TempDir(), testca.Named("a")))
 	nodetest.Must(t, err)
 	mutual := ca.Mutual(t, testca.Named("a"))
-	with := func(c *tls.Config, auth tls.ClientAuthType) *tls.Config {
-		c = c.Clone()
-		c.ClientAuth = auth
-		return c
-	}
 	shared := keyring(t, key("a")).TLS()
 	for _, tt := range []struct {
 		name   string
@@ -105,10 +101,10 @@ func TestTLSMustVerifyClients(t *testing.T) {
 		{"LoadTLS", loaded, false},
 		{"mutual", mutual, false},
 		{"chosen for each client", &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return mutual, nil }}, false},
-		{"server only", with(mutual, tls.NoClientCert), true},
-		{"optional certificate", with(mutual, tls.VerifyClientCertIfGiven), true},
-		{"any certificate", with(mutual, tls.RequireAnyClientCert), true},
-		{"LoadTLS, weakened", with(loaded, tls.NoClientCert), true},
+		{"server only", withClientAuth(mutual, tls.NoClientCert), true},
+		{"optional certificate", withClientAuth(mutual, tls.VerifyClientCertIfGiven), true},
+		{"any certificate", withClientAuth(mutual, tls.RequireAnyClientCert), true},
+		{"LoadTLS, weakened", withClientAuth(loaded, tls.NoClientCert), true},
 	} {
 		for _, e := range entrances(t) {
 			var want []string
@@ -142,7 +138,7 @@ func TestGRPCCredentialsMustBeSecure(t *testing.T) {
 }
 
 func TestListenerOfTheApplication(t *testing.T) {
-	near := transport.MakeAddr("tcp", "127.0.0.1")
+	near := transport.MakeAddr("tcp", "127.0.0.1:1")
 	for name, listen := range map[string]func(net.Listener, bool) (transport.Transport, error){
 		"streamtransport": func(l net.Listener, allow bool) (transport.Transport, error) {
 			return streamtransport.Listen("", &streamtransport.Options{Listener: l, AllowPlaintext: allow, Advertise: near})
@@ -163,10 +159,40 @@ func TestListenerOfTheApplication(t *testing.T) {
 		wantRefusal(t, name+" with AllowPlaintext", tr, err)
 		tr, err = listen(open("127.0.0.1:0"), false)
 		wantRefusal(t, name+" on loopback", tr, err)
-		tr, err = listen(tls.NewListener(open(":0"), keyring(t, key("a")).TLS()), false)
-		wantRefusal(t, name+" behind the application's TLS", tr, err)
+		for kind, wrap := range map[string]func(net.Listener) net.Listener{
+			"a limit":          func(l net.Listener) net.Listener { return netutil.LimitListener(l, 100) },
+			"TLS":              func(l net.Listener) net.Listener { return tls.NewListener(l, keyring(t, key("a")).TLS()) },
+			"another protocol": func(l net.Listener) net.Listener { return relabeled{l, otherAddr{"sctp", l.Addr().String()}} },
+		} {
+			tr, err = listen(wrap(open(":0")), false)
+			wantRefusal(t, name+" behind "+kind, tr, err, "openssl rand -base64 32", "Options.Listener authenticates")
+			tr, err = listen(wrap(open(":0")), true)
+			wantRefusal(t, name+" with AllowPlaintext behind "+kind, tr, err)
+			tr, err = listen(wrap(open("127.0.0.1:0")), false)
+			wantRefusal(t, name+" on loopback behind "+kind, tr, err)
+		}
+		for _, addr := range []net.Addr{&net.UDPAddr{Port: 7946}, otherAddr{"tcp", ":7946"}, transport.MakeAddr("tcp6", "node-1:7946")} {
+			tr, err = listen(relabeled{open("127.0.0.1:0"), addr}, false)
+			wantRefusal(t, name+" at "+addr.String(), tr, err, "AllowPlaintext")
+		}
+		tr, err = listen(relabeled{open("127.0.0.1:0"), transport.MakeAddr("broker", "10.0.0.1:7946")}, false)
+		wantRefusal(t, name+" at an inbox", tr, err)
 	}
 }
+
+// A relabeled listener reports another address.
+type relabeled struct {
+	net.Listener
+	addr net.Addr
+}
+
+func (l relabeled) Addr() net.Addr { return l.addr }
+
+// An otherAddr is an address whose type the library does not know.
+type otherAddr struct{ network, address string }
+
+func (a otherAddr) Network() string { return a.network }
+func (a otherAddr) String() string  { return a.address }
 
 // TestRefusalFreesThePort checks that nothing listens after a refusal.
 func TestRefusalFreesThePort(t *testing.T) {

@@ -7,12 +7,9 @@ import (
 	"errors"
 	"io"
 	"net"
-	"strings"
 	"sync"
 	"testing"
 	"time"
-
-	"google.golang.org/grpc"
 
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
@@ -214,13 +211,5 @@ func TestSilentClientDelaysNobody(t *testing.T) {
 				t.Error("Close left the silent connection open")
 			}
 		})
-	}
-}
-
-func TestSharedServerCannotAllowPlaintext(t *testing.T) {
-	_, err := grpctransport.Register(grpc.NewServer(), transport.MakeAddr("tcp", "127.0.0.1:1"),
-		&grpctransport.Options{TLS: keyring(t, key("a")).TLS(), AllowPlaintext: true})
-	if want := "use Listen on another port"; err == nil || !strings.Contains(err.Error(), want) {
-		t.Errorf("Register = %v, want an error with %q", err, want)
 	}
 }

@@ -5,8 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
+	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // These errors are the reasons for which a transport refuses to listen beyond loopback.
@@ -23,7 +26,7 @@ const MakeKey = `make a key with "openssl rand -base64 32", and put that same ke
 // [ErrNoTLS] or [ErrAnyClient]. The argument pkg is the name of the transport's package.
 func CheckClients(config *tls.Config, pkg string) error {
 	const otherwise = "\n\tor listen on 127.0.0.1 if all nodes run on this machine" +
-		"\n\tor set Options.AllowPlaintext if you trust everyone on the network"
+		"\n\tor set Options.AllowPlaintext if you trust everyone on the network, or if your Options.Listener authenticates its clients"
 	switch {
 	case config == nil:
 		return fmt.Errorf("%w: %w\n\t%s"+
@@ -45,9 +48,18 @@ func verifiesClients(c *tls.Config) bool {
 		c.GetConfigForClient != nil && !isLoaded
 }
 
-// isExposed reports whether l is a bare socket to which other machines may be able to connect. A listener of any other type
-// may be simulated, or may authenticate its clients itself, as one from tls.NewListener can.
-func isExposed(l net.Listener) bool {
-	socket, isTCP := l.(*net.TCPListener)
-	return isTCP && !socket.Addr().(*net.TCPAddr).IP.IsLoopback()
+// IsExposed reports whether other machines may be able to connect to a listener with the given address. The type of the
+// listener does not count, because a wrapper may only limit or count the connections.
+//
+// An address that belongs to no IP network is not exposed. It is that of a Unix socket, a pipe, a simulation or an inbox on
+// a broker, each of which has its own guard.
+func IsExposed(a net.Addr) bool {
+	if a == nil {
+		return true
+	}
+	network, address := a.Network(), a.String()
+	_, err := netip.ParseAddrPort(address)
+	_, isNamed := a.(transport.Addr) // the name of an inbox may look like an IP address
+	isIP := strings.HasPrefix(network, "tcp") || strings.HasPrefix(network, "udp") || err == nil && !isNamed
+	return isIP && !IsLocalOnly(network, address)
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/printable"
@@ -17,7 +18,8 @@ import (
 )
 
 // Listen returns a listener and the address that peers should dial to reach it. If l is nil, Listen opens a
-// listener at the given address; see [transport.Listen]. The returned address is the argument "advertise" or, if
+// listener at the given address; see [transport.Listen]. Otherwise it wraps l in a [guard.Listener].
+// The returned address is the argument "advertise" or, if
 // that is the zero Addr, an address derived from the listener; see [Advertised].
 //
 // An advertised host without a port gets the listener's port, unless hasDialer is true: a custom Dialer may have
@@ -32,11 +34,13 @@ func Listen(address string, l net.Listener, advertise transport.Addr, hasDialer 
 		if l, err = transport.Listen(address); err != nil {
 			return nil, Choice{}, err
 		}
+	} else {
+		l = guard.NewListener(l)
 	}
 	c := Choice{Addr: advertise}
 	var err error
 	switch {
-	case ifExposed != nil && isExposed(l):
+	case ifExposed != nil && IsExposed(l.Addr()) && !isBroken(l):
 		err = ifExposed
 	case advertise.IsZero():
 		c, err = Advertised(l.Addr())
@@ -47,6 +51,13 @@ func Listen(address string, l net.Listener, advertise transport.Addr, hasDialer 
 		l.Close()
 	}
 	return l, c, err
+}
+
+// isBroken reports whether a method of the application's listener has broken its contract. The listener then accepts no
+// connection, and its Accept names the mistake.
+func isBroken(l net.Listener) bool {
+	guarded, ok := l.(*guard.Listener)
+	return ok && guarded.Mistake() != nil
 }
 
 // Dial is the default dialer for transports whose options do not set a Dialer.

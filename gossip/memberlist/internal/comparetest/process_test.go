@@ -84,7 +84,7 @@ func (p *proc) addr() string { return net.JoinHostPort(p.ip, strconv.Itoa(gossip
 func (p *proc) startNative(seeds []string) error {
 	p.nic.noUDP, p.rebroadcast = true, neverRebroadcasts
 	t, err := streamtransport.Listen("", &streamtransport.Options{
-		Listener: nicListener{p.nic}, Advertise: transport.MakeAddr("tcp", p.addr()),
+		Listener: nicListener{p.nic}, Advertise: transport.MakeAddr("tcp", p.addr()), AllowPlaintext: true,
 		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
 			type result struct {
 				c   net.Conn
