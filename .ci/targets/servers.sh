@@ -1,5 +1,5 @@
-# The example plugins on real brokers and databases, and gossipd with real proxies and Python servers.
-parts=(nats plugins proxies proxy_limits gossipd_clients)
+# The example plugins on real brokers and databases, a service behind real proxies, and gossipd with real proxies and Python servers.
+parts=(nats plugins proxies visitors proxy_limits gossipd_clients)
 
 # nats checks examples/nats, and runs a copy of its directory with the commit of Grapevine that it requires.
 nats() {
@@ -38,6 +38,17 @@ proxies() {
 	export GRAPEVINE_NGINX
 	together "go test -C examples/gossipd -tags=clients,nginx -count=1 -v -run=BehindNginx$ ." \
 		"go test -tags=nginx -count=1 -v -run=^TestLinkBehindNginx$ ./internal/acceptance/grpctest"
+}
+
+# visitors checks what the visitors of a service can reach through nginx and HAProxy, and the recipe for deploys behind nginx.
+# It takes nginx from conda-forge, because the defaults of a proxy change, and Debian's version is years old.
+visitors() {
+	get_servers haproxy
+	conda nginx
+	PATH=$out/conda-nginx/sbin:$PATH # the program in bin is a script that sets its own prefix
+	nginx -v
+	haproxy -v
+	go test -tags=proxies -count=1 -v ./internal/acceptance/proxytest
 }
 
 # proxy_limits checks the rate limits of gossipd behind nginx, Caddy and Traefik.
