@@ -52,3 +52,6 @@ shared-keys: /etc/gossipd/shared.key
 
 # Let anyone join: on a network that you trust, or while you turn encryption on or off node by node.
 # allow-plaintext: true
+
+# Let --api and --proxy-api listen beyond loopback. They have no authentication.
+# allow-plaintext-api: true

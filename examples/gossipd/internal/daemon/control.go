@@ -24,12 +24,20 @@ type endpoint struct {
 	flag    string // the flag that sets address; with the suffix "-group", the one that sets group
 	address string // unix:PATH or HOST:PORT
 	group   string // the group that may also use a Unix socket, or ""
+
+	risk         string // what a client of the listener can do, for messages
+	mayBeExposed bool   // whether address may be one that other machines can reach
 }
 
 // controlEndpoint describes the listener of the control API.
 func (d *Daemon) controlEndpoint(apiAddr string) endpoint {
-	return endpoint{title: "control API", flag: "--api", address: apiAddr, group: d.APIGroup}
+	return endpoint{title: "control API", flag: "--api", address: apiAddr, group: d.APIGroup,
+		risk: "read and write all keys", mayBeExposed: d.mayExposeAPIs()}
 }
+
+// mayExposeAPIs reports whether the listeners that have no authentication may be reachable from other machines. A daemon with
+// --allow-plaintext already lets everyone on the network read and write all keys.
+func (d *Daemon) mayExposeAPIs() bool { return d.AllowPlaintextAPI || d.AllowPlaintext }
 
 // listen opens the listener. A Unix socket is made accessible to its owner only.
 func (e endpoint) listen(listen listenFunc) (net.Listener, error) {
@@ -46,6 +54,12 @@ func (e endpoint) listen(listen listenFunc) (net.Listener, error) {
 	l, err := listen(address)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", e.title, listenError(e.flag, err))
+	}
+	if !e.mayBeExposed && isExposed(l.Addr()) {
+		l.Close()
+		return nil, config.Error{Err: fmt.Errorf("anyone who can connect to %s %s could %s, even with --shared-keys or TLS: "+
+			"use unix:PATH, or :PORT for loopback; or, if you trust everyone who can connect, add --allow-plaintext-api",
+			e.flag, e.address, e.risk)}
 	}
 	if socket, ok := l.Addr().(*net.UnixAddr); ok {
 		if err := os.Chmod(socket.Name, 0o600); err != nil {

@@ -7,7 +7,8 @@ import (
 
 // proxyEndpoint describes the listener for reverse proxies.
 func (d *Daemon) proxyEndpoint() endpoint {
-	return endpoint{title: "proxy API", flag: "--proxy-api", address: d.ProxyAPI, group: d.ProxyAPIGroup}
+	return endpoint{title: "proxy API", flag: "--proxy-api", address: d.ProxyAPI, group: d.ProxyAPIGroup,
+		risk: "read and use up any tenant's rate limit", mayBeExposed: d.mayExposeAPIs()}
 }
 
 // checkProxyAPI returns an error if the daemon could not listen on --proxy-api, or would share it with the control API.

@@ -48,8 +48,7 @@ func TestFollowMembersStoppedNode(t *testing.T) {
 	}
 }
 
-// TestProxy simulates requests from browsers behind a reverse proxy. Only trusted hosts may read, and only trusted
-// origins may write.
+// TestProxy simulates requests from browsers behind a reverse proxy. Only trusted hosts and origins may read or write.
 func TestProxy(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	stop := g.Start(t.Context())
@@ -75,11 +74,20 @@ func TestProxy(t *testing.T) {
 			r.Header.Set("Origin", c.origin)
 			w := httptest.NewRecorder()
 			h.ServeHTTP(w, r)
-			if c.host == "evil.example" {
+			if c.want == http.StatusForbidden {
 				want = http.StatusForbidden
 			}
 			if w.Code != want || method == http.MethodPost && !strings.Contains(w.Body.String(), c.text) {
 				t.Errorf("%s for %s from %s: status %d, want %d and %q in %.300q", method, c.host, c.origin, w.Code, want, c.text, w.Body)
+			}
+		}
+		for _, path := range []string{"/infos.json", "/v1/infos"} {
+			r, w := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
+			r.Host = c.host
+			r.Header.Set("Origin", c.origin)
+			h.ServeHTTP(w, r)
+			if (w.Code == http.StatusForbidden) != (c.want == http.StatusForbidden) {
+				t.Errorf("GET %s for %s from %s: status %d, %s", path, c.host, c.origin, w.Code, w.Body)
 			}
 		}
 		// Both requests are invalid, so status 400 shows that they have reached their handlers.
