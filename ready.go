@@ -44,8 +44,8 @@ func ReadyHandler(n *Node) http.Handler {
 // "?bootstrap=false" only asks for the reason. A value that [strconv.ParseBool] rejects gets status 400.
 //
 // So that no site can use an operator's browser, a request gets status 403 if it comes from a page of another origin, or if
-// its Host is neither "localhost" nor an IP address. Any Host will do on a Unix socket, and so will the URL of a server from
-// [net/http/httptest.NewTestServer].
+// its Host is not "localhost", a loopback address or the IP address of the listener. Any Host will do on a Unix socket, and
+// so will the URL of a server from [net/http/httptest.NewTestServer].
 func OperatorHandler(n *Node) http.Handler {
 	var guard privatehttp.Guard
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

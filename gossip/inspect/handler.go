@@ -27,7 +27,7 @@ type Options struct {
 	// default it hides them from every client that Allow does not accept.
 	//
 	// A private page still hides them, and refuses changes regardless of Allow, if a request comes from a page of another
-	// origin, or if its Host is not "localhost", an IP address or a host of TrustedOrigins.
+	// origin, or if its Host is not "localhost", a loopback address, the listener's IP address or a host of TrustedOrigins.
 	Private bool
 
 	// HideValues lists key prefixes, such as "secret:", whose values no client may see, not even an operator. The page and

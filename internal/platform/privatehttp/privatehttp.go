@@ -6,7 +6,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
@@ -14,7 +13,7 @@ import (
 
 // These are the errors of [Check]. They may be shown to the client.
 var (
-	ErrHost   = errors.New("the Host header is neither localhost nor an IP address")
+	ErrHost   = errors.New("the Host header is neither localhost nor an IP address of the listener")
 	ErrOrigin = errors.New("a browser has sent the request for a page of another origin")
 )
 
@@ -56,17 +55,19 @@ func (g *Guard) CheckOrigin(r *http.Request) error {
 	return nil
 }
 
-// isOwnHost reports whether the Host of r cannot be the result of DNS rebinding, in which a site points its own name at the
-// listener, and so becomes the origin of the handler.
+// isOwnHost reports whether the Host of r means the listener, whatever DNS says. In DNS rebinding, a site points its own name at
+// the listener, and so becomes the origin of the handler. A server on all interfaces prints the unspecified address as its own.
 func (g *Guard) isOwnHost(r *http.Request) bool {
 	name := strings.ToLower((&url.URL{Host: r.Host}).Hostname())
-	if _, err := netip.ParseAddr(name); err == nil || name == "localhost" || slices.Contains(g.hosts, name) {
+	ip := net.ParseIP(name)
+	if name == "localhost" || ip.IsLoopback() || ip.IsUnspecified() || slices.Contains(g.hosts, name) {
 		return true
 	}
 	switch server := r.Context().Value(http.LocalAddrContextKey).(type) {
 	case *net.TCPAddr:
-		// This is the URL of httptest.NewTestServer. Both its name and its address are reserved for documentation.
-		return name == "example.com" && server.IP.Equal(net.IPv4(192, 0, 2, 1))
+		// Both the name and the address of httptest.NewTestServer are reserved for documentation.
+		isTestServer := name == "example.com" && server.IP.Equal(net.IPv4(192, 0, 2, 1))
+		return isTestServer || ip != nil && ip.Equal(server.IP)
 	case net.Addr:
 		return server.Network() == "unix" // browsers cannot connect, and other clients make up a name
 	}

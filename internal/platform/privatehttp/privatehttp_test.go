@@ -30,7 +30,7 @@ func TestCheck(t *testing.T) {
 		{name: "IPv6", host: "[::1]:9090"},
 		{name: "localhost", host: "LocalHost"},
 		{name: "unspecified address", host: "[::]:9090"},
-		{name: "address on a private network", host: "10.0.0.7:9090"},
+		{name: "address on a private network", host: "10.0.0.7:9090", server: &net.TCPAddr{IP: net.IPv4(10, 0, 0, 7), Port: 9090}},
 		{name: "Unix socket", host: "any", server: socket},
 		{name: "trusted name", host: "ops.example:8000"},
 		{name: "trusted origin", method: "POST", header: []string{"Origin", "http://console.example"}},
@@ -39,6 +39,7 @@ func TestCheck(t *testing.T) {
 		{name: "link on another site", header: []string{"Sec-Fetch-Site", "cross-site"}},
 
 		{name: "DNS rebinding", host: "other.example:9090", server: loopback, want: privatehttp.ErrHost},
+		{name: "another address", host: "10.0.0.7:9090", server: loopback, want: privatehttp.ErrHost},
 		{name: "name that starts with localhost", host: "localhost.other.example", want: privatehttp.ErrHost},
 		{name: "name that starts with an address", host: "127.0.0.1.other.example", want: privatehttp.ErrHost},
 		{name: "name of an invalid origin", host: "no-scheme.example", want: privatehttp.ErrHost},
