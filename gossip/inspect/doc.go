@@ -53,7 +53,7 @@
 //
 // # Security
 //
-// By default, the page shows entries to nobody, wherever a request comes from. It shows them to the clients of a listener that
+// By default, the page shows entries to no client, wherever a request comes from. It shows them to the clients of a listener that
 // [Options.Private] declares private, and to the requests that [Options.Allow] accepts. An operator reaches a listener on
 // loopback from the node's machine, or through kubectl port-forward or an SSH tunnel. Do not set Private on a listener that
 // also serves the public, even through a proxy.

@@ -37,7 +37,7 @@ func (t *Transport) checkClient(ctx context.Context) error {
 
 // isVerified reports whether the client of a shared server has proved who it is. Both arguments may be nil.
 //
-// A handshake records only that a CA has verified the certificate. It does not record that a callback has, as that of a
+// A handshake records only that a CA has verified the certificate. It does not record that a callback has, as the callback of a
 // transport.Keyring does, and the server may have accepted any certificate. The callbacks of config therefore run again,
 // provided that they are meant to do the whole verification.
 func isVerified(state *tls.ConnectionState, config *tls.Config) bool {

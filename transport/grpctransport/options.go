@@ -44,7 +44,7 @@ type Options struct {
 	//
 	// The configuration must have a certificate. Create it from PEM files with transport.LoadTLS, or from shared keys
 	// with transport.Keyring. The peer's name is verified as described for DialCredentials. With Register, the
-	// shared server has its own credentials for accepted links. If TLS verifies clients by callbacks instead of CAs, as that of
+	// shared server has its own credentials for accepted links. If TLS verifies clients by callbacks instead of CAs, as the configuration of
 	// a Keyring does, Register also calls them for each accepted link.
 	TLS *tls.Config
 

@@ -67,7 +67,7 @@ var (
 //
 // Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
 // transport.Keyring or transport.LoadTLS. Otherwise the error wraps gossip.ErrConfig, unless Options.AllowPlaintext is
-// set. The same applies to an Options.Listener of any type whose Addr is a TCP, UDP or other IP address beyond loopback.
+// set. The same applies to an Options.Listener of any type whose Addr is a host and port beyond loopback.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {

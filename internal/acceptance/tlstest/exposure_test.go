@@ -171,11 +171,11 @@ func TestListenerOfTheApplication(t *testing.T) {
 			tr, err = listen(wrap(open("127.0.0.1:0")), false)
 			wantRefusal(t, name+" on loopback behind "+kind, tr, err)
 		}
-		for _, addr := range []net.Addr{&net.UDPAddr{Port: 7946}, otherAddr{"tcp", ":7946"}, transport.MakeAddr("tcp6", "node-1:7946")} {
+		for _, addr := range []net.Addr{&net.UDPAddr{Port: 7946}, otherAddr{"tcp", ":7946"}, transport.MakeAddr("http", "node-1:80")} {
 			tr, err = listen(relabeled{open("127.0.0.1:0"), addr}, false)
 			wantRefusal(t, name+" at "+addr.String(), tr, err, "AllowPlaintext")
 		}
-		tr, err = listen(relabeled{open("127.0.0.1:0"), transport.MakeAddr("broker", "10.0.0.1:7946")}, false)
+		tr, err = listen(relabeled{open("127.0.0.1:0"), transport.MakeAddr("broker", "node-1")}, false)
 		wantRefusal(t, name+" at an inbox", tr, err)
 	}
 }

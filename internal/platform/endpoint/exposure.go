@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/netip"
-	"strings"
+	"strconv"
 
 	"github.com/grapevine-go/grapevine/internal/plugin"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // These errors are the reasons for which a transport refuses to listen beyond loopback.
@@ -51,15 +49,13 @@ func verifiesClients(c *tls.Config) bool {
 // IsExposed reports whether other machines may be able to connect to a listener with the given address. The type of the
 // listener does not count, because a wrapper may only limit or count the connections.
 //
-// An address that belongs to no IP network is not exposed. It is that of a Unix socket, a pipe, a simulation or an inbox on
-// a broker, each of which has its own guard.
+// Only a host with a port can be exposed, whatever the name of its network. Any other address is that of a pipe, a simulation
+// or an inbox on a broker, each of which has its own guard.
 func IsExposed(a net.Addr) bool {
 	if a == nil {
 		return true
 	}
-	network, address := a.Network(), a.String()
-	_, err := netip.ParseAddrPort(address)
-	_, isNamed := a.(transport.Addr) // the name of an inbox may look like an IP address
-	isIP := strings.HasPrefix(network, "tcp") || strings.HasPrefix(network, "udp") || err == nil && !isNamed
-	return isIP && !IsLocalOnly(network, address)
+	_, port, _ := net.SplitHostPort(a.String())
+	_, err := strconv.ParseUint(port, 10, 32)
+	return err == nil && !IsLocalOnly(a.Network(), a.String())
 }
