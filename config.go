@@ -82,7 +82,8 @@ type Config struct {
 	//
 	// Each key must contain at least 16 random bytes, as the output of "openssl rand -base64 32" does. The node uses the
 	// first key and accepts all of them; see [transport.Keyring] for key rotation. An empty key or an empty non-nil list
-	// is an error, so that an unset environment variable cannot turn encryption off.
+	// is an error, so that an unset environment variable cannot turn encryption off. So is an unexpanded placeholder,
+	// such as "${CLUSTER_KEY}". Every byte counts, including a final newline.
 	Keys [][]byte
 
 	// TLS encrypts and authenticates all traffic with certificates. By default the node uses no certificates.
@@ -232,7 +233,7 @@ func (c *Config) check() error {
 		"Config.WaitReady requires Seeds or Resolvers; a node that runs alone can list its own address")
 	if c.Keys != nil {
 		_, err := transport.NewKeyring(c.Keys...)
-		addIf(err != nil, `Config.Keys: %w; make a key with "openssl rand -base64 32", and give that same key to all nodes`, err)
+		addIf(err != nil, "Config.Keys: %w", err)
 	}
 	addIf(c.Keys != nil && c.TLS != nil, "Config.Keys and Config.TLS are mutually exclusive")
 	addIf(c.Transport != nil && (c.Listen != "" || c.Advertise != "" || c.Keys != nil || c.TLS != nil),

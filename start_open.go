@@ -1,6 +1,7 @@
 package grapevine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,8 +124,9 @@ func listen(c *Config) (transport.Transport, error) {
 		opts.TLS = keys.TLS()
 	}
 	t, err := streamtransport.Listen(c.listenAddress(), &opts)
-	const otherwise = "\n\tor set Config.Listen to \"127.0.0.1:7946\" if all nodes run on this machine" +
-		"\n\tor set Config.AllowPlaintext if you trust everyone on the network"
+	_, port, _ := net.SplitHostPort(c.listenAddress())
+	otherwise := fmt.Sprintf("\n\tor set Config.Listen to %q if all nodes run on this machine, as in a test"+
+		"\n\tor set Config.AllowPlaintext if you trust everyone on the network", net.JoinHostPort("127.0.0.1", cmp.Or(port, "0")))
 	switch { // the transport's advice names its own options, so replace it
 	case errors.Is(err, endpoint.ErrNoTLS):
 		return nil, fmt.Errorf("%w: listen on %q: %w\n\t%s\n\tthen pass it in the Config: %s%s", gossip.ErrConfig, c.listenAddress(),

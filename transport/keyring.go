@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"math/big"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -35,6 +36,8 @@ type Keyring struct {
 	// certs holds one certificate per key, in the order of the keys. It is never empty.
 	certs atomic.Pointer[[]tls.Certificate]
 
+	lookalikes atomic.Pointer[[]lookalike] // of all keys; not nil once certs is set
+
 	links keyedLinks
 }
 
@@ -44,8 +47,12 @@ type Keyring struct {
 // Keys must be random, such as 32 bytes from crypto/rand. Do not use a password: anyone who can connect to a node
 // can run an offline guessing attack against its key.
 //
-// Shared keys need Ed25519. NewKeyring returns an error in a program that imports crypto/tls/fipsonly, which forbids
-// that algorithm. Go's native FIPS 140-3 mode (GODEBUG=fips140) allows it.
+// A key is used byte for byte, so a final newline makes it another key, and base64 is not decoded. If that is all that a
+// peer's key differs in, the error of the node that refuses it says so. A printable key is refused if it contains an unexpanded
+// $(...), ${...} or {{...}}, or is just $NAME, %NAME% or a command in backquotes.
+//
+// Shared keys need Ed25519. NewKeyring returns an error in a program that forbids that algorithm, with GODEBUG=tlsauth=pq or
+// by importing crypto/tls/fipsonly. Go's native FIPS 140-3 mode (GODEBUG=fips140) allows it.
 func NewKeyring(keys ...[]byte) (*Keyring, error) {
 	k := new(Keyring)
 	if err := k.Set(keys...); err != nil {
@@ -62,23 +69,34 @@ func (k *Keyring) Set(keys ...[]byte) error {
 		errs = append(errs, errors.New("no key"))
 	}
 	certs := make([]tls.Certificate, len(keys))
+	var lookalikes []lookalike
 	for i, key := range keys {
+		lookalikes = append(lookalikes, lookalikesOf(key, i+1)...)
 		var err error
 		if certs[i], err = deriveCertificate(key); err != nil {
 			errs = append(errs, fmt.Errorf("key %d of %d: %w", i+1, len(keys), err))
 		}
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("set shared keys: %w", err)
+		return fmt.Errorf(`set shared keys: %w; make a key with "openssl rand -base64 32", and give that same key to all nodes`, err)
 	}
 	// Ask package tls now whether it would sign with the key. Otherwise every handshake would fail later.
 	hello := tls.ClientHelloInfo{SupportedVersions: []uint16{tls.VersionTLS13}, SignatureSchemes: []tls.SignatureScheme{tls.Ed25519}}
 	if err := hello.SupportsCertificate(&certs[0]); err != nil {
-		return fmt.Errorf("set shared keys: this program's TLS does not allow Ed25519, as with crypto/tls/fipsonly: "+
-			"use certificates, or GODEBUG=fips140=on instead of BoringCrypto: %v", err)
+		return fmt.Errorf("set shared keys: %v; shared keys need Ed25519, so %s, or use certificates of a kind that is allowed", err, allowEd25519(err))
 	}
+	k.lookalikes.Store(&lookalikes)
 	k.certs.Store(&certs)
 	return nil
+}
+
+// allowEd25519 returns the remedy for the error with which package tls has refused Ed25519. It has to match the error's text,
+// because package tls does not export its type.
+func allowEd25519(refusal error) string {
+	if strings.Contains(refusal.Error(), "tlsauth") {
+		return "remove tlsauth from GODEBUG"
+	}
+	return "replace BoringCrypto and crypto/tls/fipsonly with GODEBUG=fips140=on"
 }
 
 // TLS returns a mutual TLS configuration for both dialing and accepting links. The configuration and its clones
@@ -110,13 +128,16 @@ func (k *Keyring) TLS() *tls.Config {
 // verify returns an error unless the peer's certificate was derived from a key in the keyring. It compares only
 // public keys, because package tls checks that the peer owns the matching private key.
 func (k *Keyring) verify(state tls.ConnectionState) error {
-	if k.has(peerKey(&state)) {
+	public := peerKey(&state)
+	if k.has(public) {
 		return nil
 	}
-	return &tls.CertificateVerificationError{
-		UnverifiedCertificates: state.PeerCertificates,
-		Err:                    errors.New("the peer's key is not in this node's keyring"),
+	err := errors.New("the peer's key is not in this node's keyring")
+	lookalikes := *k.lookalikes.Load()
+	if i := slices.IndexFunc(lookalikes, func(l lookalike) bool { return public.Equal(l.public) }); i >= 0 {
+		err = fmt.Errorf("%w: %s", err, lookalikes[i].why)
 	}
+	return &tls.CertificateVerificationError{UnverifiedCertificates: state.PeerCertificates, Err: err}
 }
 
 // has reports whether public was derived from a key in the keyring.
@@ -133,21 +154,32 @@ func peerKey(state *tls.ConnectionState) ed25519.PublicKey {
 	return public
 }
 
-// deriveCertificate returns a self-signed certificate whose key pair is derived from a shared key. The derivation
-// must never change, because all nodes have to arrive at the same key pair. Peers ignore all
-// other fields of the certificate.
-func deriveCertificate(key []byte) (tls.Certificate, error) {
+// deriveKey returns the key pair of a shared key. The derivation must never change, because all nodes have to arrive at the
+// same key pair.
+func deriveKey(key []byte) (ed25519.PrivateKey, error) {
 	if len(key) < minKeySize {
-		return tls.Certificate{}, fmt.Errorf("it has %d bytes, want at least %d", len(key), minKeySize)
+		return nil, fmt.Errorf("it has %d bytes, want at least %d", len(key), minKeySize)
 	}
 	if !slices.ContainsFunc(key, func(b byte) bool { return b != 0 }) {
-		return tls.Certificate{}, errors.New("all of its bytes are zero")
+		return nil, errors.New("all of its bytes are zero")
 	}
 	seed, err := hkdf.Key(sha256.New, key, nil, "grapevine shared key", ed25519.SeedSize)
 	if err != nil {
+		return nil, err
+	}
+	return ed25519.NewKeyFromSeed(seed), nil
+}
+
+// deriveCertificate returns a self-signed certificate with the key pair of a shared key. Peers ignore all other fields of
+// the certificate.
+func deriveCertificate(key []byte) (tls.Certificate, error) {
+	if err := checkExpanded(key); err != nil {
 		return tls.Certificate{}, err
 	}
-	private := ed25519.NewKeyFromSeed(seed)
+	private, err := deriveKey(key)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1),
 		Subject:      pkix.Name{CommonName: "grapevine shared key"},

@@ -170,9 +170,12 @@ func readKeys(path string, log *slog.Logger) (*transport.Keyring, error) {
 		}
 		keys = append(keys, key)
 	}
-	keyring, err := transport.NewKeyring(keys...)
+	if len(keys) == 0 {
+		return nil, fmt.Errorf("%s: set shared keys: no key: %s", path, advice)
+	}
+	keyring, err := transport.NewKeyring(keys...) // its error has its own advice, because the file may not be the cause
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w: %s", path, err, advice)
+		return nil, fmt.Errorf("%s: %w (--shared-keys)", path, err)
 	}
 	return keyring, nil
 }
