@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"runtime/debug"
 	"strings"
@@ -45,7 +46,9 @@ func TestDefaultBytesFollowsMemoryLimit(t *testing.T) {
 		want          int64
 	}{
 		{memory: 64 << 20, want: 16 << 20},
-		{memory: 0, want: 4 << 20},
+		{memory: 16 << 20, want: 4 << 20},
+		{memory: 16<<20 - 1, want: most},
+		{memory: 0, want: most},
 		{memory: 1 << 40, want: most},
 		{memory: math.MaxInt64, want: most},
 		{memory: 64 << 20, bytes: 50 << 20, want: 50 << 20},
@@ -74,13 +77,63 @@ func TestNodeWithLessMemoryThanTheClusterHolds(t *testing.T) {
 		cfg.Transport = outsideKit{cfg.Transport}
 		small := startWithMemory(t, cfg, 16<<20)
 		pass(time.Minute)
-		if err := small.CheckReady(); err == nil || !strings.Contains(err.Error(), "Limits.Bytes") {
-			t.Errorf("CheckReady = %v, want an error that names Limits.Bytes", err)
+		if err := small.CheckReady(); err == nil || !strings.Contains(err.Error(), "Limits.Bytes") || !strings.Contains(err.Error(), "GOMEMLIMIT") {
+			t.Errorf("CheckReady = %v, want an error that names Limits.Bytes and GOMEMLIMIT", err)
 		}
 		if err := writeReports(t, large, 13); err != nil {
 			t.Errorf("the small node has stopped the writers: %v", err)
 		}
 	})
+}
+
+func TestMemoryLimitWithoutAUnitCountsAsNone(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		writer := start(t, config(net, 1))
+		var log nodetest.Log
+		cfg := config(net, 2)
+		cfg.Transport, cfg.Logger = outsideKit{cfg.Transport}, log.Logger(slog.LevelWarn)
+		startWithMemory(t, cfg, 512)
+		pass(time.Second)
+		nodetest.Must(t, writeReports(t, writer, 10))
+		const warning = "GOMEMLIMIT is below 16 MiB, so the node does not derive its limits from it; include the unit, as in GOMEMLIMIT=512MiB"
+		if got := log.Records(warning, slog.LevelWarn); len(got) != 1 {
+			t.Errorf("the node has warned %d times about the unit, want once", len(got))
+		}
+	})
+}
+
+func TestRefusalNamesTheMemberAndTheSourceOfItsLimit(t *testing.T) {
+	for _, tt := range []struct {
+		memory, bytes int64
+		declared      uint32 // by the application
+		want          string
+	}{
+		{memory: 16 << 20, want: "derived from its GOMEMLIMIT"},
+		{memory: 16 << 20, declared: 3, want: "derived from its GOMEMLIMIT"},
+		{memory: 16 << 20, bytes: 4 << 20, want: "set in its configuration"},
+		{memory: math.MaxInt64, bytes: 4 << 20, declared: 3, want: "its container"},
+		{memory: math.MaxInt64, bytes: 4 << 20, declared: 1000, want: "does not report"},
+	} {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			server := start(t, config(net, 1))
+			cfg := config(net, 2)
+			cfg.Name, cfg.Transport, cfg.Limits.Bytes = "tool", outsideKit{cfg.Transport}, tt.bytes
+			tool := startWithMemory(t, cfg, tt.memory)
+			nodetest.Must(t, tool.SetNodeDescriptor(&gossip.NodeDescriptor{MaxBytesSource: tt.declared}))
+			pass(time.Second)
+			for _, g := range []*gossip.Gossip{server, tool} {
+				err := writeReports(t, g, 10)
+				limit, ok := errors.AsType[*gossip.LimitError](err)
+				if !ok || limit.Name != "tool" || !strings.Contains(err.Error(), `"tool"`) || !strings.Contains(err.Error(), tt.want) {
+					t.Errorf("%+v: node %d gets %v", tt, g.GetNodeID(), err)
+				}
+				pass(time.Second)
+			}
+			if d, err := server.GetNodeDescriptor(2); err != nil || d.GetMaxBytesSource() != 0 {
+				t.Errorf("GetNodeDescriptor = %v, %v, want no source, which is a field of the protocol", d, err)
+			}
+		})
+	}
 }
 
 func TestStoreAboveDefaultBytesOpensWhole(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/memlimit"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -216,6 +217,9 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 		desc.Capabilities |= uint64(wire.CapStartsAlone) // it has no seeds, or they are on its own machine
 	}
 	desc.MaxBytes = uint64(g.cfg.Limits.Bytes)
+	if g.memory.source != memlimit.Setting || desc.MaxBytesSource == 0 { // only the application knows how it chose its limit
+		desc.MaxBytesSource = uint32(g.memory.source)
+	}
 	desc.DialOnly, desc.Hubs, desc.Draining = g.cfg.DialOnly, nil, g.draining.Load() || g.warmingUp.Load()
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {
 		desc.NodeId = cmp.Or(desc.NodeId, uint64(id))
@@ -254,34 +258,45 @@ func (g *Gossip) NodeName(id NodeID) string {
 	if id == g.GetNodeID() && g.cfg.Name != "" {
 		return g.cfg.Name
 	}
+	return descriptorName(g.encodedDescriptor(id))
+}
+
+// encodedDescriptor returns the value that the given node has written under the key of its descriptor, or "".
+func (g *Gossip) encodedDescriptor(id NodeID) string {
 	switch h, ok := g.lookup(MakeNodeIDKey(id), g.now()); {
 	case ok && h.rec == nil && h.write.node == id:
-		return descriptorName(h.write.value)
+		return h.write.value
 	case ok && h.rec != nil && NodeID(h.rec.Node) == id:
-		return descriptorName(h.rec.Value())
+		return h.rec.Value()
 	}
 	return ""
 }
 
-// descriptorName extracts the name from an encoded descriptor, and returns "" if the name is missing or invalid. It
-// decodes no other field and gives up after maxFields fields, because listings call NodeName for every entry and a
-// peer can make its descriptor very large.
-func descriptorName(descriptor string) (name string) {
-	const nameField, maxFields = 18, 64
+// descriptorName extracts the name from an encoded descriptor, and returns "" if the name is missing or invalid.
+func descriptorName(descriptor string) string {
+	const nameField = 18
+	text, _ := protowire.ConsumeBytes(descriptorField(descriptor, nameField, protowire.BytesType))
+	return remote.SanitizeName(string(text[:min(len(text), MaxName+1)]))
+}
+
+// descriptorField returns the encoded value of one field of an encoded descriptor, or nil if the field is missing or the
+// descriptor is invalid. It decodes no other field and gives up after maxFields fields, because listings call NodeName for
+// every entry and a peer can make its descriptor very large.
+func descriptorField(descriptor string, number protowire.Number, kind protowire.Type) (value []byte) {
+	const maxFields = 64
 	b := []byte(descriptor)
 	for i := 0; i < maxFields && len(b) > 0; i++ {
-		field, kind, size := protowire.ConsumeField(b)
+		n, k, size := protowire.ConsumeField(b)
 		if size < 0 {
-			return ""
+			return nil
 		}
-		if field == nameField && kind == protowire.BytesType {
+		if n == number && k == kind {
 			_, _, tag := protowire.ConsumeTag(b)
-			text, _ := protowire.ConsumeBytes(b[tag:])
-			name = string(text[:min(len(text), MaxName+1)])
+			value = b[tag:size]
 		}
 		b = b[size:]
 	}
-	return remote.SanitizeName(name)
+	return value
 }
 
 // describes reports whether value is an encoded descriptor of the given node.

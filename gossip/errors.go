@@ -129,7 +129,8 @@ var (
 )
 
 // A LimitError reports that a write was refused because of [Limits.Bytes], [Limits.WriterBytes] or
-// [Limits.WriteRate]. Nothing was written. It wraps [ErrLimit].
+// [Limits.WriteRate]. Nothing was written. It wraps [ErrLimit]. If the cluster is full, the error of the write wraps the
+// LimitError, and adds where the limit comes from, such as the GOMEMLIMIT or the container of the node that has it.
 type LimitError struct {
 	Limit string // the name of the limit: LimitBytes, LimitWriterBytes or LimitWriteRate
 	Max   int64  // its value, in bytes or in writes per second

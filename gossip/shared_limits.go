@@ -51,14 +51,14 @@ func (g *Gossip) infosError() error {
 	return g.mentionHidden(fmt.Errorf("%w: Limits.Infos is %d; delete entries or raise the limit", ErrLimit, g.cfg.Limits.Infos))
 }
 
-// nameNode fills in the node of err if err is a *LimitError, and returns the error to report. It is a separate step
-// because looking up a name acquires commands.mu.
+// nameNode fills in the node of err if err is a *LimitError, and returns the error to report, which also says where
+// that node's Limits.Bytes comes from. It is a separate step because looking up a descriptor acquires commands.mu.
 func (g *Gossip) nameNode(err error) error {
 	if e, ok := err.(*LimitError); ok {
 		e.NodeID = cmp.Or(e.NodeID, g.GetNodeID())
 		e.Name = g.NodeName(e.NodeID)
 		if e.Limit == LimitBytes && e.RetryAfter == 0 {
-			return g.mentionHidden(err)
+			return g.mentionHidden(fmt.Errorf("%w; that node's limit %s", err, g.limitOrigin(e.NodeID, e.Max)))
 		}
 	}
 	return err

@@ -191,7 +191,7 @@ func (m usageTable[K]) largest() []K {
 }
 
 // warningLevel returns the size from which the node warns, given the limit that applies to it.
-func (g *Gossip) warningLevel(limit int64) int64 { return min(limit-limit/5, g.warnBytes) }
+func (g *Gossip) warningLevel(limit int64) int64 { return min(limit-limit/5, g.memory.warnBytes()) }
 
 // summary lists the three largest writers and prefixes with their bytes, for a log record.
 func (u Usage) summary() (writers, prefixes string) {

@@ -201,7 +201,7 @@ var descriptorPlan = sync.OnceValue(func() *surveyPlan {
 	sample := func(n uint64, text string) any {
 		flag := n > 1
 		return gossip.NodeDescriptor{
-			NodeId: n, Capabilities: n, MaxBytes: n, Build: text, Name: text, Meta: []byte(text),
+			NodeId: n, Capabilities: n, MaxBytes: n, MaxBytesSource: uint32(n), Build: text, Name: text, Meta: []byte(text),
 			Forgets: flag, DialOnly: flag, Draining: flag,
 			Address:  &gossippb.UnresolvedAddr{Network: text, Address: text + ":1"},
 			Attrs:    &gossippb.Attributes{Attrs: []string{text}},

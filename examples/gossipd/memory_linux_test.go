@@ -57,6 +57,24 @@ func TestMemoryDetection(t *testing.T) {
 	}
 }
 
+// TestRefusalNamesTheSourceOfTheLimit checks that the source is the daemon's own, although it passes the library a number.
+func TestRefusalNamesTheSourceOfTheLimit(t *testing.T) {
+	skipIfShort(t)
+	for flag, want := range map[string]string{"--memory=64MiB": "derived from its --memory", "--max-bytes=1MiB": "set in its configuration"} {
+		p := newProcess(t, "a", "--cluster=demo", "--name=a", "--listen=127.0.0.1:0", flag)
+		p.env = []string{"GOMEMLIMIT=512"} // counts as none
+		p.start()
+		p.want("ready", "check", "--wait=1m")
+		var body string
+		for i := 0; i < 20 && !strings.Contains(body, "--max-bytes"); i++ {
+			_, body = p.fetch(fmt.Sprint("PUT /v1/info?key=blob:", i), strings.Repeat("x", 1<<20))
+		}
+		if !strings.Contains(body, want) {
+			t.Errorf("with %s, the last response is %q, want %q", flag, body, want)
+		}
+	}
+}
+
 // TestQuota checks that a refusal names its flag, and that the status shows who uses the space.
 func TestQuota(t *testing.T) {
 	skipIfShort(t)

@@ -136,6 +136,6 @@ func DecodeDescriptor(value []byte) *gossippb.NodeDescriptor {
 	if d.UnmarshalVT(value) != nil {
 		return nil
 	}
-	d.Forgets, d.Capabilities, d.MaxBytes, d.Hubs = false, 0, 0, nil
+	d.Forgets, d.Capabilities, d.MaxBytes, d.MaxBytesSource, d.Hubs = false, 0, 0, 0, nil
 	return d
 }

@@ -30,6 +30,7 @@ const (
 	node    = `\./gossip|\./internal/node/.*`
 	kit     = `\./(gossiptest|internal/(sim|testutil|lint))(/.*)?`
 	users   = `\./(examples|internal/thirdparty)/.*` // the code that uses the library as any other program would
+	sizing  = `\./examples/gossipd/internal/config`  // sizes gossipd for its memory
 	library = `[^./]+\.[^/]+/.*`                     // any package outside the standard library and this repository
 )
 
@@ -86,7 +87,11 @@ var forbidden = []struct {
 		from: `.*`, exceptFrom: kit + `|` + users, to: `github.com/google/go-cmp/.*`,
 		why: "production code does not link test code",
 	},
-	{from: users, to: `\./internal/.*`, direct: true, why: "examples and comparisons use only the public API"},
+	{from: users, exceptFrom: sizing, to: `\./internal/.*`, direct: true, why: "examples and comparisons use only the public API"},
+	{
+		from: sizing, to: `\./internal/.*`, exceptTo: `\./internal/platform/memlimit`, direct: true,
+		why: "gossipd shares only the detection of memory limits with the library",
+	},
 }
 
 // TestImports checks every package of the repository, including those of nested modules, against forbidden.

@@ -28,7 +28,7 @@ func (s *Settings) clientLimits(descriptors int) server.ClientLimits {
 
 	// The requests that have limits of their own always find a connection. Further idle ones take up to 5/12 of the heap.
 	fitting := int64(server.DefaultConnections)
-	if heap := s.memory.heap; heap > 0 {
+	if heap := s.memory.Heap; heap > 0 {
 		lasting := int64(0)
 		for _, n := range []int{l.Watches, l.Holds, l.WaitingReads, l.WaitingReads, s.Presence().Sessions} { // as many reads wait briefly
 			lasting += min(int64(n), fitting)
@@ -62,7 +62,7 @@ func (s *Settings) warnAboutConnections(log *slog.Logger) {
 func (s *Settings) requestLimits() server.ClientLimits {
 	l := server.ClientLimits{Watches: int(s.maxWatches), Holds: int(s.maxHolds), StallTimeout: s.stallTimeout}
 	l.WaitingReads = int(s.maxWaitingReads)
-	if heap := s.memory.heap; heap > 0 {
+	if heap := s.memory.Heap; heap > 0 {
 		l.Buffers = int(min(heap/12, server.DefaultBuffers))
 		if l.WaitingReads == 0 {
 			// A waiting read takes up to 128 KiB for its connection and the headers of its request.

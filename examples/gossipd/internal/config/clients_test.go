@@ -1,9 +1,13 @@
 package config
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/platform/memlimit"
+)
 
 func TestConnectionLimits(t *testing.T) {
-	plan := limitOf(256<<20, "cgroup")
+	plan := memlimit.Of(256<<20, memlimit.Cgroup)
 	for i, c := range []struct {
 		Settings
 		descriptors, control, proxies int

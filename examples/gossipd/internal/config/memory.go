@@ -3,7 +3,6 @@ package config
 import (
 	"cmp"
 	"context"
-	"errors"
 	"log/slog"
 	"math"
 	"os"
@@ -11,9 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/KimMachineGun/automemlimit/memlimit"
-
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/internal/platform/memlimit"
 )
 
 const (
@@ -34,96 +32,56 @@ const (
 	memoryInterval = 10 * time.Second
 )
 
-// A memoryLimit is the memory that the daemon's Go runtime may use. The zero value means that there is no limit.
-type memoryLimit struct {
-	heap   int64  // in bytes
-	source string // where the limit comes from, for the log
-}
-
-// limitOf returns the limit for a process that may use total bytes. A fifth is left for the executable and for the
-// kernel, and because the runtime may briefly exceed its limit.
-func limitOf(total int64, source string) memoryLimit { return memoryLimit{total / 5 * 4, source} }
-
-// lower returns the lower of two limits.
-func (m memoryLimit) lower(other memoryLimit) memoryLimit {
-	if m.heap == 0 || other.heap != 0 && other.heap < m.heap {
-		return other
-	}
-	return m
-}
-
-// entryBytes returns the default of --max-bytes. It is the share of the heap that gossip.Limits.Bytes defaults to. The
-// daemon sets the limit itself, because it knows of more limits than the runtime does, and may exceed DefaultMaxBytes.
-func (m memoryLimit) entryBytes() int64 { return m.heap / 4 }
-
 // withinAddressSpace returns m, lowered to what a process with pointers of the given number of bits can address.
-func (m memoryLimit) withinAddressSpace(bits int) memoryLimit {
+func withinAddressSpace(m memlimit.Limit, bits int) memlimit.Limit {
 	if bits > 32 {
 		return m
 	}
-	return m.lower(memoryLimit{maxHeap32, "32-bit address space"})
-}
-
-// machineLimit returns the limit that follows from the machine's memory.
-func machineLimit() memoryLimit {
-	total, err := memlimit.FromSystem()
-	if err != nil {
-		return memoryLimit{}
-	}
-	return limitOf(int64(total), "machine")
-}
-
-// cgroupLimit returns the limit that follows from the process's cgroup. It reports false if it cannot tell, for
-// example because the process has run out of file descriptors.
-func cgroupLimit() (m memoryLimit, ok bool) {
-	total, err := memlimit.FromCgroup()
-	if err == nil && total < math.MaxInt64 {
-		m = limitOf(int64(total), "cgroup")
-	}
-	m = m.lower(limitOf(memoryHigh(os.DirFS("/")), "cgroup memory.high"))
-	return m, err == nil || errors.Is(err, memlimit.ErrNoLimit)
+	return m.Lower(memlimit.Limit{Heap: maxHeap32, Source: memlimit.AddressSpace})
 }
 
 // detectMemory sets s.memory to the lowest memory limit that applies to this process. --memory replaces the limits of
 // the operating system.
 func (s *Settings) detectMemory() {
-	var m, cgroup memoryLimit
+	var m, cgroup memlimit.Limit
 	if s.memoryFlag > 0 {
-		m = limitOf(int64(s.memoryFlag), "--memory")
+		m = memlimit.Of(int64(s.memoryFlag), memlimit.Flag)
 	} else {
 		// A machine that can hold the library's default limit needs no other.
-		if machine := machineLimit(); machine.entryBytes() < DefaultMaxBytes {
+		if machine := memlimit.OfMachine(); machine.EntryBytes() < DefaultMaxBytes {
 			m = machine
 		}
-		m = m.lower(resourceLimit())
-		cgroup, _ = cgroupLimit()
+		m = m.Lower(memlimit.OfResources())
+		cgroup, _ = memlimit.OfCgroup()
 	}
-	if heap := debug.SetMemoryLimit(-1); os.Getenv("GOMEMLIMIT") != "" && heap != math.MaxInt64 {
-		m = m.lower(memoryLimit{heap, "GOMEMLIMIT"})
+	if os.Getenv("GOMEMLIMIT") != "" {
+		var own memlimit.Limit
+		own, s.ignoresGOMEMLIMIT = memlimit.OfRuntime()
+		m = m.Lower(own)
 	}
-	s.otherMemory = m.withinAddressSpace(strconv.IntSize)
-	s.memory = cgroup.lower(s.otherMemory)
+	s.otherMemory = withinAddressSpace(m, strconv.IntSize)
+	s.memory = cgroup.Lower(s.otherMemory)
 }
 
 // warnAboutMemory logs a warning for each setting that does not suit the memory limit.
 func (s *Settings) warnAboutMemory(log *slog.Logger) {
-	heap := s.memory.heap
+	heap := s.memory.Heap
 	if heap == 0 {
 		return
 	}
-	if heap < limitOf(minMemory, "").heap {
+	if heap < memlimit.Of(minMemory, memlimit.Flag).Heap {
 		log.Warn("memory limit is below 64MiB, so the node may be killed, and its limit on data applies to all nodes; "+
-			"give it more memory", "source", s.memory.source, "heap", api.Size(heap), "max_bytes", api.Size(s.limits().Bytes))
+			"give it more memory", "source", s.memory.Source.String(), "heap", api.Size(heap), "max_bytes", api.Size(s.limits().Bytes))
 	}
 	if s.memoryFlag > 0 {
-		cgroup, _ := cgroupLimit()
-		available := cgroup.lower(machineLimit()).withinAddressSpace(strconv.IntSize)
-		if available.heap > 0 && available.heap < limitOf(int64(s.memoryFlag), "").heap {
+		cgroup, _ := memlimit.OfCgroup()
+		available := withinAddressSpace(cgroup.Lower(memlimit.OfMachine()), strconv.IntSize)
+		if available.Heap > 0 && available.Heap < memlimit.Of(int64(s.memoryFlag), memlimit.Flag).Heap {
 			log.Warn("--memory exceeds the available memory; lower or remove it, and note that its units are binary",
-				"memory", api.Size(s.memoryFlag), "available", api.Size(available.heap/4*5), "source", available.source)
+				"memory", api.Size(s.memoryFlag), "available", api.Size(available.Heap/4*5), "source", available.Source.String())
 		}
 	}
-	if int64(s.maxBytes) > 2*s.memory.entryBytes() {
+	if int64(s.maxBytes) > 2*s.memory.EntryBytes() {
 		log.Warn("--max-bytes may not fit in memory; lower it, or give the node five times as much memory",
 			"max_bytes", api.Size(s.maxBytes), "heap", api.Size(heap))
 	}
@@ -154,20 +112,30 @@ func (s *Settings) warnAboutMemory(log *slog.Logger) {
 // ApplyMemoryLimit passes the memory limit to the Go runtime, unless GOMEMLIMIT is set, and logs the settings that
 // follow from it. It must be called after [Settings.NodeConfig].
 func (s *Settings) ApplyMemoryLimit(log *slog.Logger) {
-	if s.memory.heap == 0 {
+	s.applyMemory(s.memory)
+	if s.memory.Heap == 0 {
 		return
 	}
-	s.memory.apply()
 	l := s.ClientLimits()
 	log.Info("sized the node for its memory limit; set --memory or --max-bytes to override",
-		"source", s.memory.source, "heap", api.Size(s.memory.heap), "max_bytes", api.Size(s.limits().Bytes),
+		"source", s.memory.Source.String(), "heap", api.Size(s.memory.Heap), "max_bytes", api.Size(s.limits().Bytes),
 		"max_watches", min(l.Watches, l.Streams()), "max_holds", min(l.Holds, l.Streams()), "max_connections", l.Connections)
 }
 
-// apply passes m to the Go runtime, unless GOMEMLIMIT is set.
-func (m memoryLimit) apply() {
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(cmp.Or(m.heap, math.MaxInt64))
+// LimitSource returns the value of gossip.NodeDescriptor.MaxBytesSource that says where the default of --max-bytes comes from,
+// or 0 if the library knows the source. The daemon computes that default itself, because the default also follows --memory, and
+// may exceed DefaultMaxBytes. LimitSource must be called after [Settings.NodeConfig].
+func (s *Settings) LimitSource() uint32 {
+	if s.maxBytes > 0 || s.memory.Heap == 0 {
+		return 0
+	}
+	return uint32(s.memory.Source)
+}
+
+// applyMemory passes m to the Go runtime, unless GOMEMLIMIT is set to a limit that counts.
+func (s *Settings) applyMemory(m memlimit.Limit) {
+	if os.Getenv("GOMEMLIMIT") == "" || s.ignoresGOMEMLIMIT {
+		debug.SetMemoryLimit(cmp.Or(m.Heap, math.MaxInt64))
 	}
 }
 
@@ -175,10 +143,10 @@ func (m memoryLimit) apply() {
 // change it while the process runs. The Go runtime gets each new limit. The node's own limits are fixed, so a change
 // is also logged as a warning. FollowMemoryLimit must be called after [Settings.NodeConfig].
 func (s *Settings) FollowMemoryLimit(ctx context.Context, log *slog.Logger) {
-	s.followMemoryLimit(ctx, log, cgroupLimit, memoryLimit.apply)
+	s.followMemoryLimit(ctx, log, memlimit.OfCgroup, s.applyMemory)
 }
 
-func (s *Settings) followMemoryLimit(ctx context.Context, log *slog.Logger, read func() (memoryLimit, bool), apply func(memoryLimit)) {
+func (s *Settings) followMemoryLimit(ctx context.Context, log *slog.Logger, read func() (memlimit.Limit, bool), apply func(memlimit.Limit)) {
 	if s.memoryFlag > 0 {
 		return
 	}
@@ -189,19 +157,19 @@ func (s *Settings) followMemoryLimit(ctx context.Context, log *slog.Logger, read
 		case <-time.After(memoryInterval):
 		}
 		cgroup, ok := read()
-		m := cgroup.lower(s.otherMemory)
-		if !ok || m.heap == last.heap {
+		m := cgroup.Lower(s.otherMemory)
+		if !ok || m.Heap == last.Heap {
 			continue
 		}
 		last = m
 		apply(m)
-		args := []any{"source", m.source, "heap", api.Size(m.heap), "max_bytes", api.Size(cmp.Or(s.limits().Bytes, DefaultMaxBytes))}
+		args := []any{"source", m.Source.String(), "heap", api.Size(m.Heap), "max_bytes", api.Size(cmp.Or(s.limits().Bytes, DefaultMaxBytes))}
 		switch {
-		case m.heap == s.memory.heap:
+		case m.Heap == s.memory.Heap:
 			log.Info("memory limit is back at the size that the node started with", args...)
-		case m.heap == 0:
+		case m.Heap == 0:
 			log.Warn("memory limit was removed; restart the node to size it for its machine", args[4:]...)
-		case s.memory.heap == 0 || m.heap < s.memory.heap:
+		case s.memory.Heap == 0 || m.Heap < s.memory.Heap:
 			log.Warn("memory limit was lowered, so the node may accept more data than it can hold; restart it", args...)
 		default:
 			log.Warn("memory limit was raised; restart the node to size it for the new limit", args...)

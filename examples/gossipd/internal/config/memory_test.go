@@ -8,55 +8,26 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/fstest"
 	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/platform/memlimit"
 )
-
-func TestMemoryHigh(t *testing.T) {
-	for _, c := range []struct {
-		name, group, mounted string            // the process's line in /proc/self/cgroup, and the cgroup at the mount point
-		high                 map[string]string // by directory below the mount point
-		want                 int64
-	}{
-		{"container", "0::/", "/", map[string]string{"": "4096"}, 4096},
-		{"service", "0::/a.slice/g.service", "/", map[string]string{"a.slice/": "max", "a.slice/g.service/": "4096"}, 4096},
-		{"lower on the slice", "0::/a.slice/g.service", "/", map[string]string{"a.slice/": "4096", "a.slice/g.service/": "8192"}, 4096},
-		{"no cgroup namespace", "0::/docker/1/sub", "/docker/1", map[string]string{"sub/": "4096"}, 4096},
-		{"no limit", "0::/g.service", "/", map[string]string{"g.service/": "max", "other.service/": "4096"}, 0},
-		{"another cgroup is mounted", "0::/docker/12", "/docker/1", map[string]string{"": "4096"}, 0},
-		{"outside the namespace", "0::/../other", "/", map[string]string{"": "4096"}, 0},
-		{"version 1", "4:memory:/", "/", map[string]string{"": "4096"}, 0},
-	} {
-		root := fstest.MapFS{
-			"proc/self/cgroup": {Data: []byte("1:name=systemd:/x\n" + c.group + "\n")},
-			"proc/self/mountinfo": {Data: []byte("20 1 8:1 / / rw - ext4 /dev/sda1 rw\n" +
-				"30 20 0:26 " + c.mounted + ` /sys/c\040group rw shared:4 - cgroup2 cgroup2 rw` + "\n")},
-		}
-		for dir, text := range c.high {
-			root["sys/c group/"+dir+"memory.high"] = &fstest.MapFile{Data: []byte(text + "\n")}
-		}
-		if got := memoryHigh(root); got != c.want {
-			t.Errorf("%s: memoryHigh = %d, want %d", c.name, got, c.want)
-		}
-	}
-}
 
 // TestAddressSpace checks that the heap of a 32-bit process fits into 2 GiB, whatever memory it finds. "make modules
 // ONLY=platforms" runs it on such a platform.
 func TestAddressSpace(t *testing.T) {
-	fits := func(m memoryLimit) bool { return 0 < m.heap && m.heap < 2<<30 }
-	for _, m := range []memoryLimit{{}, limitOf(8<<30, "machine")} {
-		if got := m.withinAddressSpace(32); !fits(got) {
+	fits := func(m memlimit.Limit) bool { return 0 < m.Heap && m.Heap < 2<<30 }
+	for _, m := range []memlimit.Limit{{}, memlimit.Of(8<<30, memlimit.Machine)} {
+		if got := withinAddressSpace(m, 32); !fits(got) {
 			t.Errorf("with 32 bits, %+v becomes %+v, want less than 2 GiB", m, got)
 		}
-		if got := m.withinAddressSpace(64); got != m {
+		if got := withinAddressSpace(m, 64); got != m {
 			t.Errorf("with 64 bits, %+v becomes %+v, want no change", m, got)
 		}
 	}
-	if m := limitOf(256<<20, "cgroup"); m.withinAddressSpace(32) != m {
+	if m := memlimit.Of(256<<20, memlimit.Cgroup); withinAddressSpace(m, 32) != m {
 		t.Errorf("with 32 bits, %+v changes", m)
 	}
 	t.Setenv("GOMEMLIMIT", "")
@@ -70,7 +41,7 @@ func TestAddressSpace(t *testing.T) {
 func TestSmallMemoryLimit(t *testing.T) {
 	for total, warns := range map[int64]bool{32 << 20: true, 64 << 20: false} {
 		var log strings.Builder
-		s := Settings{memory: limitOf(total, "cgroup")}
+		s := Settings{memory: memlimit.Of(total, memlimit.Cgroup)}
 		s.Warn(slog.New(slog.NewTextHandler(&log, nil)))
 		if strings.Contains(log.String(), "below 64MiB") != warns {
 			t.Errorf("with a limit of %d bytes, the log is %q, want a warning: %t", total, &log, warns)
@@ -81,9 +52,13 @@ func TestSmallMemoryLimit(t *testing.T) {
 	before := debug.SetMemoryLimit(256)
 	s := Settings{}
 	s.detectMemory()
-	debug.SetMemoryLimit(before)
-	if got := s.mistakes(); len(got) != 1 || got[0].setting != "GOMEMLIMIT" || !got[0].stopsWrites {
-		t.Errorf("GOMEMLIMIT=256 is the mistake %+v, want one that stops writes", got)
+	s.applyMemory(s.memory)
+	applied := debug.SetMemoryLimit(before)
+	if got := s.mistakes(); len(got) != 1 || got[0].setting != "GOMEMLIMIT" || got[0].stopsWrites {
+		t.Errorf("GOMEMLIMIT=256 is the mistake %+v, want one that does not stop writes", got)
+	}
+	if s.memory.Source == memlimit.Runtime || applied < memlimit.Least {
+		t.Errorf("with GOMEMLIMIT=256, the daemon plans with %+v, and the runtime with %d bytes, want both to ignore it", s.memory, applied)
 	}
 }
 
@@ -93,15 +68,15 @@ func TestResize(t *testing.T) {
 		var mu sync.Mutex // guards the variables below
 		var log strings.Builder
 		var total, applied int64 // a negative total cannot be read
-		read := func() (memoryLimit, bool) {
+		read := func() (memlimit.Limit, bool) {
 			mu.Lock()
 			defer mu.Unlock()
-			return limitOf(max(total, 0), "cgroup"), total >= 0
+			return memlimit.Of(max(total, 0), memlimit.Cgroup), total >= 0
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		s := Settings{memory: limitOf(1000<<20, "cgroup")}
-		go s.followMemoryLimit(ctx, slog.New(slog.NewTextHandler(&log, nil)), read, func(m memoryLimit) { applied = m.heap })
+		s := Settings{memory: memlimit.Of(1000<<20, memlimit.Cgroup)}
+		go s.followMemoryLimit(ctx, slog.New(slog.NewTextHandler(&log, nil)), read, func(m memlimit.Limit) { applied = m.Heap })
 		for _, step := range []struct {
 			total, heap int64 // in MiB
 			want        string
@@ -127,7 +102,7 @@ func TestResize(t *testing.T) {
 func TestCountsBeyondTheMemory(t *testing.T) {
 	for users, warns := range map[Count]bool{50_000: false, 5_000_000: true} {
 		var text strings.Builder
-		s := Settings{memory: limitOf(256<<20, "cgroup"), presence: presenceSettings{maxUsers: users}}
+		s := Settings{memory: memlimit.Of(256<<20, memlimit.Cgroup), presence: presenceSettings{maxUsers: users}}
 		s.Warn(slog.New(slog.NewTextHandler(&text, nil)))
 		if strings.Contains(text.String(), "--max-users may not fit") != warns {
 			t.Errorf("with %d users, the log is %q, want a warning: %t", users, &text, warns)
@@ -136,13 +111,13 @@ func TestCountsBeyondTheMemory(t *testing.T) {
 }
 
 func TestEntryBytesIsTheLibrarysDefault(t *testing.T) {
-	m := memoryLimit{heap: 1 << 30}
-	defer debug.SetMemoryLimit(debug.SetMemoryLimit(m.heap))
+	m := memlimit.Limit{Heap: 1 << 30}
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(m.Heap))
 	g, err := gossip.New(gossip.Config{Transport: stubTransport{}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := m.entryBytes(), g.Status().BytesLimit; got != want {
+	if got, want := m.EntryBytes(), g.Status().BytesLimit; got != want {
 		t.Errorf("entryBytes = %d, want %d", got, want)
 	}
 }

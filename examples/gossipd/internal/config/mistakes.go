@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/platform/memlimit"
 )
 
 // Below these limits, no write can succeed. The sizes count the eighth by which a held key may exceed a limit.
@@ -70,8 +71,7 @@ func (s *Settings) mistakes() (all []mistake) {
 		add(s.maxWriterBytes > s.maxBytes, false, "--max-writer-bytes", exceeds, api.Size(s.maxBytes))
 		add(s.maxValue > s.maxBytes, false, "--max-value", exceeds, api.Size(s.maxBytes))
 	}
-	add(s.maxBytes == 0 && s.memory.source == "GOMEMLIMIT" && s.memory.entryBytes() < leastBytes, s.memory.entryBytes() > 0,
-		"GOMEMLIMIT", "is only %d bytes, which leaves no capacity for data: include the unit, as in 200MiB", s.memory.heap)
+	add(s.ignoresGOMEMLIMIT, false, "GOMEMLIMIT", "is below %v, so it is ignored: include the unit, as in 200MiB", api.Size(memlimit.Least))
 	add(0 < s.maxKeys && s.maxKeys <= ownKeys, true, "--max-keys",
 		"is %d, and the node itself needs %d keys, so no write can succeed: raise it", s.maxKeys, ownKeys)
 	add(0 < s.maxKeys && s.maxKeys < 100, false, "--max-keys",

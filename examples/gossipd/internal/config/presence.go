@@ -48,7 +48,7 @@ func (p presenceSettings) check() error {
 func (s *Settings) Presence() rooms.Options {
 	p := s.presence
 	o := rooms.Options{RestartDelay: p.restartDelay, Sessions: int(p.maxSessions), Users: int(p.maxUsers), Batch: int(p.maxBatch)}
-	heap := s.memory.heap
+	heap := s.memory.Heap
 	if heap == 0 {
 		return o
 	}

@@ -65,7 +65,7 @@ func (s *Settings) parseRateLimits() error {
 	s.RateLimits = limiters.Config{Rates: rates, Allowances: allowances, Tenants: int(s.maxTenants), TenantName: int(s.maxTenantName)}
 	if s.maxTenants == 0 && len(rates) > 0 {
 		// The limiters share a quarter of the heap. If that holds all of their buckets, they evict instead of refusing.
-		if fitting := s.memory.heap / 4 / bucketBytes / int64(len(rates)); fitting < libraryTenants {
+		if fitting := s.memory.Heap / 4 / bucketBytes / int64(len(rates)); fitting < libraryTenants {
 			s.RateLimits.Tenants = int(fitting)
 		}
 	}

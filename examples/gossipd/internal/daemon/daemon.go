@@ -135,7 +135,7 @@ func (d *Daemon) run(ctx context.Context, apiAddr string, logs io.Writer) (resul
 	srv := &server.Server{
 		Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version, Limits: d.ClientLimits(),
 		Encryption: d.Encryption(), Meta: d.Meta, RateLimits: d.RateLimits, Proxies: proxies,
-		Presence: d.Presence(),
+		Presence: d.Presence(), LimitSource: d.LimitSource(),
 	}
 	// A signal during startup is not an error, so it must not interrupt the read from the store.
 	if err := srv.Describe(context.WithoutCancel(ctx), t.Addr().String(), control.Addr().String()); err != nil {

@@ -122,7 +122,9 @@ func (s *Server) Describe(ctx context.Context, node, control string) error {
 
 // publishDescriptor publishes the node's descriptor with the given metadata.
 func (s *Server) publishDescriptor(meta []byte) error {
-	return s.Node.SetNodeDescriptor(&gossip.NodeDescriptor{Build: s.descriptor.GetBuild(), Attrs: s.descriptor.GetAttrs(), Meta: meta})
+	return s.Node.SetNodeDescriptor(&gossip.NodeDescriptor{
+		Build: s.descriptor.GetBuild(), Attrs: s.descriptor.GetAttrs(), Meta: meta, MaxBytesSource: s.LimitSource,
+	})
 }
 
 // pageOf returns the URL of another node's status page, for a link from this node's page. It returns "" if a

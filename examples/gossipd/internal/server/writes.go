@@ -210,7 +210,7 @@ func withAdvice(err error) error {
 	switch {
 	case errors.As(err, &limit):
 		// The advice replaces the library's, which names no flag. %.0w wraps err without printing it.
-		text := strings.TrimSuffix(err.Error(), "; delete entries or raise the limit")
+		text := strings.Replace(err.Error(), "; delete entries or raise the limit", "", 1)
 		return fmt.Errorf("%.0w%s: %s", err, text, limitAdvice[limit.Limit])
 	case errors.Is(err, gossip.ErrLimit) && strings.Contains(err.Error(), "Limits.Command"): // there is no type for this error
 		return fmt.Errorf("%w: the node is busy: try again, with fewer concurrent writes", err)

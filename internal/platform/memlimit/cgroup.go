@@ -1,12 +1,27 @@
-package config
+package memlimit
 
 import (
+	"errors"
 	"io/fs"
 	"math"
+	"os"
 	"path"
 	"strconv"
 	"strings"
+
+	auto "github.com/KimMachineGun/automemlimit/memlimit"
 )
+
+// OfCgroup returns the limit that follows from the process's cgroup. It reports false if it cannot tell, for
+// example because the process has run out of file descriptors.
+func OfCgroup() (l Limit, ok bool) {
+	total, err := auto.FromCgroup()
+	if err == nil && total < math.MaxInt64 {
+		l = Of(int64(total), Cgroup)
+	}
+	l = l.Lower(Of(memoryHigh(os.DirFS("/")), CgroupHigh))
+	return l, err == nil || errors.Is(err, auto.ErrNoLimit)
+}
 
 // memoryHigh returns the lowest memory.high of this process's cgroup and its ancestors, in bytes, or 0 if there is
 // none. The kernel throttles a process above that limit, which systemd sets for MemoryHigh=. Only cgroup v2 has it.
