@@ -78,7 +78,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 }
 
 // bootstrapAdvice tells the author of a program how to end a wait of Start.
-const bootstrapAdvice = "to bootstrap, set Config.Setup to (*grapevine.Node).Bootstrap: " +
+const bootstrapAdvice = "to bootstrap as a last resort, set Config.Setup to (*grapevine.Node).Bootstrap: " +
 	"for this start only, or for every start if the service can rebuild its data"
 
 // hint names the field to check for an error that comes from a lower layer, or returns "".

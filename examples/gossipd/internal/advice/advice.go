@@ -56,6 +56,7 @@ var phrases = []string{
 	// Settings.
 	"Admission.Names", "--tls-names",
 	"AllowPlaintext", "--allow-plaintext",
+	"Config.Advertise", "--advertise",
 	"Limits.Bytes", "--max-bytes",
 	"Limits.Infos", "--max-keys",
 	"Limits.Tombstones", "--max-tombstones",
