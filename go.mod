@@ -4,6 +4,7 @@ go 1.27.0
 
 require (
 	github.com/benbjohnson/clock v1.3.5
+	github.com/clipperhouse/uax29/v2 v2.7.1
 	github.com/golang/mock v1.6.0
 	github.com/google/go-cmp v0.7.0
 	github.com/planetscale/vtprotobuf v0.6.2

@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -105,6 +106,9 @@ func (h *handler) change(r *http.Request) (location string, err error) {
 		if form.Has("key") {
 			key = form.Get("key")
 		}
+		if syskeys.IsOwn(key) {
+			return "", fmt.Errorf("%w; choose another key", errReserved(key))
+		}
 		return "./?key=" + url.QueryEscape(key) + "#info", h.g.Put(ctx, key, []byte(value), &gossip.WriteOptions{TTL: ttl})
 	}
 	return "", errors.New("the form has no value, delete or act field")
@@ -117,8 +121,8 @@ func parseTTL(text string) (time.Duration, error) {
 		return 0, nil
 	}
 	ttl, err := time.ParseDuration(longUnits.ReplaceAllStringFunc(compact, inHours))
-	if err != nil {
-		return 0, fmt.Errorf("the TTL must be none, or a number with a unit, such as 90s, 24h or 7d, not %.40q", text)
+	if err != nil || ttl < 0 {
+		return 0, fmt.Errorf("the TTL must be none, or a positive number with a unit, such as 90s, 24h or 7d, not %.40q", text)
 	}
 	return ttl, nil
 }
@@ -139,23 +143,49 @@ func inHours(text string) string {
 	return strconv.FormatFloat(24*n, 'f', -1, 64) + "h"
 }
 
-// delete deletes the entry under key. If the entry is a failed member's descriptor (the entry that makes a node a
-// member) and the History has a members.View, delete calls View.Forget instead. That removes the member from the list
-// even if its descriptor has already expired.
-func (h *handler) delete(ctx context.Context, key string) error {
-	id, isDescriptor := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":")
-	if view := h.opts.History.members(); view != nil && isDescriptor && gossip.NodeID(id) != h.g.GetNodeID() {
-		if m, _ := view.Member(gossip.NodeID(id)); m.State == members.StateFailed {
-			if err := view.Forget(m.NodeID); !errors.Is(err, gossip.ErrNotFound) {
+// errReserved is the error of a change to one of the node's own keys. The error of package gossip advises Go calls, which
+// the user of a browser cannot make.
+func errReserved(key string) error {
+	return fmt.Errorf("the key %q is reserved for the node's own use", key)
+}
+
+// forget removes a member that has failed or is banned. A member that has just been banned has not failed yet, so
+// Gossip.Delete would refuse its descriptor. The members.View, if there is one, also removes a member whose descriptor has
+// already expired.
+func (h *handler) forget(ctx context.Context, id gossip.NodeID) error {
+	_, err := h.g.GetInfo(syskeys.Ban(uint64(id)))
+	isBanned := err == nil
+	if view := h.view(); view != nil {
+		if m, _ := view.Member(id); isBanned || m.State == members.StateFailed {
+			if err := view.Forget(id); !errors.Is(err, gossip.ErrNotFound) {
 				return err
 			}
 		}
+	} else if isBanned {
+		return hook.Of(h.g).Forget(uint64(id))
 	}
-	if err := h.g.Delete(ctx, key, nil); err != nil {
+	err = h.g.Delete(ctx, gossip.MakeNodeIDKey(id), nil)
+	if errors.Is(err, gossip.ErrBadKey) {
+		return fmt.Errorf("%s has not failed; only a member that has failed or is banned can be forgotten", label(id, h.g.NodeName(id)))
+	}
+	return err
+}
+
+// delete deletes the entry under key. If that is the descriptor of another node (the entry that makes the node a member), it
+// forgets the member.
+func (h *handler) delete(ctx context.Context, key string) error {
+	if id, ok := syskeys.ParseNode(key, syskeys.DescriptorPrefix); ok && gossip.NodeID(id) != h.g.GetNodeID() {
+		return h.forget(ctx, gossip.NodeID(id))
+	}
+	err := h.g.Delete(ctx, key, nil)
+	if errors.Is(err, gossip.ErrBadKey) && syskeys.IsOwn(key) {
+		return errReserved(key)
+	}
+	if err != nil {
 		return err
 	}
 	if _, err := h.g.GetInfo(key); err == nil && syskeys.IsReserved(key) {
-		return fmt.Errorf("the node keeps %q, because the cluster depends on it", key)
+		return errReserved(key)
 	}
 	return nil
 }

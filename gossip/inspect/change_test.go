@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
+	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
@@ -71,6 +72,9 @@ func TestFailedChangeIsExplained(t *testing.T) {
 			{url.Values{"key": {"k<"}, "value": {"typed"}, "ttl": {"long"}}, []string{"not &#34;long&#34;", "typed</textarea>", `value="k&lt;"`}},
 			{url.Values{"key": {""}, "value": {"typed"}}, []string{"empty"}},
 			{url.Values{"key": {""}, "value": {"\ntyped"}}, []string{">\n\ntyped</textarea>"}}, // browsers drop the first line break
+			{url.Values{"key": {"k"}, "value": {""}, "ttl": {"-1h"}}, []string{"failed: the TTL must be none, or a positive number"}},
+			{url.Values{"key": {"barred:2"}, "value": {""}}, []string{"own use; choose another key</p>"}},
+			{url.Values{"delete": {"node:1"}}, []string{"own use</p>"}},
 			{url.Values{"act": {"1 Stop"}}, []string{"Stop: it is &lt;b&gt;busy"}},
 			{url.Values{"act": {"0 Stop"}}, []string{"unknown action"}},
 			{url.Values{"act": {""}}, []string{"unknown action"}},
@@ -279,4 +283,49 @@ func TestFormsOfTheSelectedEntry(t *testing.T) {
 			t.Errorf("after the deletion, GetInfo returns %v", err)
 		}
 	})
+}
+
+// TestReservedEntriesHaveNoButtons checks that the page offers only the changes that the node accepts.
+func TestReservedEntriesHaveNoButtons(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		nodes, _ := startAll(t, net, 2)
+		g := nodes[0]
+		add(t, g, "node:eu", "v")
+		if err := g.Bar(9, "stolen"); err != nil {
+			t.Fatal(err)
+		}
+		pass(time.Second)
+		h := inspect.Handler(g, &inspect.Options{Allow: allowAll})
+		for key, n := range map[string]int{"node:eu": 1, "node:1": 0, "node:2": 0, "sentinel": 0, "cluster-id": 0, "barred:9": 0} {
+			wantCounts(t, h, "/?key="+key, map[string]int{">Delete<": n, ">Edit<": n, "Entry not found": 0})
+		}
+		if got := errorText(post(h, "/", url.Values{"delete": {"node:2"}})); !strings.Contains(got, "web-2 (node 2) has not failed") {
+			t.Errorf("the deletion of a live member's descriptor says %q, want that it has not failed", got)
+		}
+	})
+}
+
+// TestForgetJustAfterBan forgets a member that has not had the time to fail.
+func TestForgetJustAfterBan(t *testing.T) {
+	for _, hasView := range []bool{true, false} {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			nodes, _ := startAll(t, net, 2)
+			opts := &inspect.Options{Allow: allowAll, History: new(inspect.History)}
+			if hasView {
+				view, err := members.New(nodes[0], nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				gossiptest.Start(t, view)
+				go opts.History.Follow(t.Context(), view)
+			}
+			if err := nodes[0].Bar(2, "stolen"); err != nil {
+				t.Fatal(err)
+			}
+			pass(10 * time.Millisecond)
+			h := inspect.Handler(nodes[0], opts)
+			wantCounts(t, h, "/", map[string]int{">Forget<": 1})
+			forget(t, h)
+		})
+	}
 }

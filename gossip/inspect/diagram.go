@@ -19,6 +19,8 @@ type diagram struct {
 	// one SVG path per CSS class.
 	Many  bool
 	Route []line // the links over which the entry that the user selected was delivered
+	// Gaps is true if Route lacks some of those links.
+	Gaps  bool
 	Parts int
 	About string // description for screen readers
 }
@@ -37,6 +39,8 @@ type dot struct {
 	Label   string // short name, or "" if there is no space for labels
 	Anchor  string // CSS class that aligns the label
 	LX, LY  int    // position of the label, relative to the center of the dot
+
+	needsLinks bool // the node is known to be running, so that it is a partition of its own if it has no link
 }
 
 // A band is a wide arc behind the dots of one zone, which are adjacent on their circle.
@@ -114,15 +118,19 @@ func draw(n *topology, w *route) diagram {
 	p.Lines = append(p.Lines, own...)
 	if w != nil {
 		for _, s := range w.steps {
-			_, ok := n.at[s.from]
-			if _, ok2 := n.at[s.to]; ok && ok2 {
-				l := line{ID: fmt.Sprintf("route-%d-%d", w.version, s.to), Path: path(s.from, s.to),
-					Class: fmt.Sprintf("route hop%d", min(s.hops, 8))}
-				if s.indirect {
-					l.Class += " far"
-				}
-				p.Route = append(p.Route, l)
+			_, hasStart := n.at[s.from]
+			_, hasEnd := n.at[s.to]
+			if s.from == 0 || !hasStart || !hasEnd {
+				p.Gaps = true
+				continue
 			}
+			l := line{ID: fmt.Sprintf("route-%d-%d", w.version, s.to), Path: path(s.from, s.to),
+				Class: fmt.Sprintf("route hop%d", min(s.hops, 8))}
+			if s.indirect {
+				l.Class += " far"
+				p.Gaps = true
+			}
+			p.Route = append(p.Route, l)
 		}
 		for i := range p.Dots {
 			p.Dots[i].Without = w.without[p.Dots[i].ID]
@@ -154,7 +162,7 @@ func (c *circle) place(dots []dot, part []int) (bands []band) {
 	}
 	room := 2 * math.Pi * c.r / n // distance between adjacent dots
 	rings := int(min(3, max(1, math.Ceil(13/room))))
-	size := max(3, min(11, round(room*float64(rings)/2.8)))
+	size := max(3, min(11, round(room*float64(rings)/2.8), int(c.height/2)-1))
 	angle := func(at int) float64 { return 2 * math.Pi * slots[at] / n }
 	first := 0 // the position in part at which the current zone begins
 	for at, i := range part {
@@ -293,8 +301,8 @@ func setLabels(dots []dot) {
 // shortEnd shortens name to maxLabel characters. It keeps the given number of leading characters, then an ellipsis,
 // then the end of the name.
 func shortEnd(first int, name string) string {
-	if r := []rune(name); len(r) > maxLabel {
-		name = string(r[:first]) + "…" + string(r[len(r)-maxLabel+first+1:])
+	if utf8.RuneCountInString(name) > maxLabel {
+		name = head(first, name) + "…" + tail(maxLabel-first-1, name)
 	}
 	return visible(name)
 }

@@ -12,13 +12,14 @@ import (
 // the diagram, and no two may have the same position.
 func TestDiagramFits(t *testing.T) {
 	for _, size := range []int{1, 2, 3, 12, 30, 60, 200, maxDots} {
-		for _, parts := range []int{1, 2, 3, 10, size / 2} {
-			if parts < 1 || parts > max(1, size/2) {
+		for _, parts := range []int{1, 2, 3, 10, size / 2, size} {
+			if parts < 1 || parts > size {
 				continue
 			}
 			n := &topology{at: map[gossip.NodeID]int{}, links: map[pair]string{}}
 			for i := range size {
 				n.add(gossip.NodeID(i+1), fmt.Sprint("node-", i+1), alive)
+				n.dots[i].needsLinks = true
 				if i >= parts {
 					n.links[pairOf(gossip.NodeID(i+1), gossip.NodeID(i+1-parts))] = solid
 				}

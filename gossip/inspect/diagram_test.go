@@ -2,6 +2,8 @@ package inspect_test
 
 import (
 	"fmt"
+	"net/http"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -153,5 +155,103 @@ func TestRoute(t *testing.T) {
 		if n := strings.Count(page, `class="route hop`); n != min(2, e.Info.Hops) || !strings.Contains(page, want) {
 			t.Errorf("the route of an entry that crossed %d links has %d lines", e.Info.Hops, n)
 		}
+	})
+}
+
+// TestLoneNodeIsAPartition cuts off a single node, which is then running without any link.
+func TestLoneNodeIsAPartition(t *testing.T) {
+	for _, size := range []int{2, 3} {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			nodes, stops := startAll(t, net, size)
+			opts := &inspect.Options{Allow: allowAll, Nodes: func() []*gossip.Gossip { return nodes }}
+			first, last := inspect.Handler(nodes[0], opts), inspect.Handler(nodes[size-1], opts)
+			net.Partition(hosts(1, size-1), hosts(size, size))
+			pass(20 * time.Second)
+			const split = "The cluster is split into 2 partitions."
+			want := map[string]int{split: 1, fmt.Sprintf("Cut off from this node: web-%d (node %[1]d).", size): 1}
+			wantCounts(t, first, "/", want)
+			wantCounts(t, last, "/", map[string]int{split: 1, "Cut off from this node: web-1 (node 1)": 1})
+
+			if w := post(first, "/", url.Values{"delete": {fmt.Sprint("node:", size)}}); w.Code != http.StatusSeeOther {
+				t.Errorf("Forget: %d %s", w.Code, errorText(w))
+			}
+			pass(time.Second)
+			wantCounts(t, first, "/", want)
+
+			stops[size-1]()
+			wantCounts(t, first, "/", map[string]int{split: 0})
+		})
+	}
+}
+
+// TestJoiningAndLeavingAreNoPartition runs nodes that have no link for a good reason.
+func TestJoiningAndLeavingAreNoPartition(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		nodes, _ := startAll(t, net, 3)
+		h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
+		if _, err := nodes[2].Leave(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		nodes = append(nodes, create(t, net, 4))
+		net.Partition(hosts(1, 2), hosts(3, 4))
+		pass(20 * time.Second)
+		wantCounts(t, h, "/", map[string]int{"is split": 0})
+		defer nodes[3].Start(t.Context())()
+		pass(time.Second)
+		wantCounts(t, h, "/", map[string]int{"is split": 0})
+		pass(2 * time.Second)
+		wantCounts(t, h, "/", map[string]int{"is split into 2": 1})
+	})
+}
+
+// hosts returns the addresses of the nodes from first to last.
+func hosts(first, last int) (all []transport.Addr) {
+	for id := first; id <= last; id++ {
+		all = append(all, transport.MakeAddr("mem", fmt.Sprint("host-", id)))
+	}
+	return all
+}
+
+// TestRouteNotesItsGaps closes all links over which an entry has traveled.
+func TestRouteNotesItsGaps(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		nodes, _ := startAll(t, net, 12)
+		add(t, nodes[0], "k", "v")
+		pass(time.Second)
+		const note = "Parts of the route are unknown"
+		h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
+		wantCounts(t, h, "/?key=k", map[string]int{note: 0, `class="route hop`: 11})
+		firstHops := strings.Count(read(t, h, "/?key=k"), `class="route hop1"`)
+
+		for id := 1; id < 12; id++ {
+			net.Partition(hosts(id, id), hosts(id+1, 12))
+			pass(20 * time.Second)
+		}
+		wantCounts(t, h, "/?key=k", map[string]int{note: 2, `class="route hop`: firstHops})
+		for _, g := range nodes {
+			e, err := g.Explain("k")
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got := strings.Contains(read(t, inspect.Handler(g, nil), "/?key=k"), note); got != (e.Info.Hops > 1) {
+				t.Errorf("an entry that crossed %d links, now closed, has the note: %t", e.Info.Hops, got)
+			}
+		}
+	})
+}
+
+func TestRouteOfFewNodes(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		nodes, stops := startAll(t, net, 2)
+		h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
+		add(t, nodes[0], "shared", "v")
+		pass(time.Second)
+		wantCounts(t, h, "/?key=shared", map[string]int{": both nodes have it, within 1.0 ms, in at most 1 hop.": 2})
+		net.Partition(hosts(1, 1), hosts(2, 2))
+		add(t, nodes[0], "k", "v")
+		pass(time.Second)
+		wantCounts(t, h, "/?key=k", map[string]int{": 1 of 2 nodes has it.": 2})
+		stops[1]()
+		wantCounts(t, h, "/?key=k", map[string]int{": the only running node has it.": 2})
 	})
 }

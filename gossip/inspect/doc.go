@@ -19,12 +19,14 @@
 // occurrence.
 //
 // The page refreshes every second, or less often if responses are slow. Without JavaScript it shows a snapshot.
+// A refresh leaves alone what the user has typed. If the node has stopped or does not respond, the page says so and turns gray.
 //
 // Select a node or an entry to see the route by which it reached this node. The route is animated each time the
 // entry is written. A node knows only its own links and the peer that delivered each member's descriptor, so the
 // diagram is usually incomplete. If several nodes run in one process, as in a demo, set [Options.Nodes]. The
 // diagram then shows every link, and draws the sides of a partition next to each other. The verdict reports such a
-// partition immediately.
+// partition immediately, even if it cuts off only one node. A node forgets which peer has delivered an entry once their link
+// closes, and the page then says that parts of the route are unknown.
 //
 // If nodes have zones (see [gossip.Config.Zone]), the diagram groups them by zone and draws the links between zones
 // in another color.
@@ -42,7 +44,8 @@
 //     starts after the key given in "after", or at the first key if that parameter is absent.
 //   - "info.json?key=key" returns one entry, with the details from [gossip.Gossip.Explain].
 //
-// Values that are text are shown as text. In a key, the page escapes the characters that could make it look like another.
+// Values that are text are shown as text. In a key, the page escapes the invisible characters that could make it look like
+// another, except those that are part of an emoji or of a word's spelling, as in Persian.
 // The info.json endpoint decodes the same values as
 // [gossip.Gossip.GetInfosAsJSON]: descriptors, the system config, and key prefixes registered with
 // [gossip.Key.ShowAsJSON].
@@ -63,7 +66,8 @@
 // Use [Options.HideValues] to hide values from all clients.
 //
 // The page is read-only unless [Options.Allow] is set. With Allow, it has forms to write and delete entries, and a
-// button for each of [Options.Actions]. Scripts can post the same forms:
+// button for each of [Options.Actions]. The node's own entries cannot be changed, except that the button Forget removes a
+// member that has failed or is banned. Scripts can post the same forms:
 //
 //	curl -d key=flag:checkout -d value=on -d ttl=24h http://127.0.0.1:8080/debug/gossip/
 //	curl -d delete=flag:checkout http://127.0.0.1:8080/debug/gossip/

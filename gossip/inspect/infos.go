@@ -204,6 +204,16 @@ func (h *handler) value(key string, b []byte, limit int) value {
 	return v
 }
 
+// Preview returns the start of a text value as a single line.
+func (v value) Preview() string {
+	const most = 60
+	text := v.Text
+	if v.Cut { // the last grapheme cluster may be incomplete
+		text = head(utf8.RuneCountInString(text)-1, text)
+	}
+	return readable(truncate(most, text, v.Cut))
+}
+
 // isText reports whether b is valid UTF-8 without control characters other than tabs and line breaks.
 // GetInfosAsJSON uses the same definition.
 func isText(b []byte) bool {

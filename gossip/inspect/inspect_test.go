@@ -316,7 +316,7 @@ func TestPageWithoutInfos(t *testing.T) {
 		h := inspect.Handler(g, nil)
 		for target, want := range map[string]bool{"/": true, "/?infos=no": false} {
 			page := read(t, h, target)
-			if got := strings.Contains(page, `id="info-node:1"`); got != want {
+			if got := strings.Contains(page, `data-key="node%3A1"`); got != want {
 				t.Errorf("GET %s lists entries: %t, want %t", target, got, want)
 			}
 			if !strings.Contains(page, `id="member-1"`) {

@@ -31,7 +31,7 @@ type memberList struct {
 }
 
 // Total returns the number of members in all states.
-func (l memberList) Total() int { return l.Alive + l.Suspect + l.Failed + l.Barred }
+func (l memberList) Total() int { return len(l.all) }
 
 // A member is a row in the page's member table.
 type member struct {
@@ -42,7 +42,7 @@ type member struct {
 	DialOnly bool          `json:"dial_only,omitempty"`
 	Draining bool          `json:"draining,omitempty"`
 	Build    string        `json:"build,omitempty"`
-	State    string        `json:"state"`           // "alive", "suspect", "failed" or "barred"
+	State    string        `json:"state"`           // "alive", "suspect", "failed", "barred" or "stopped"
 	Since    *time.Time    `json:"since,omitempty"` // when this node learned that the member is unreachable
 	Self     bool          `json:"self"`
 	Hops     int           `json:"hops"`          // number of links that the member's descriptor crossed to reach this node
@@ -56,12 +56,13 @@ type member struct {
 }
 
 // These are the states of a member. Package members defines the states alive, suspect and failed; this package adds
-// the state barred.
+// the states barred and stopped.
 const (
 	alive   = "alive"
 	suspect = "suspect"
 	failed  = "failed"
-	barred  = "barred" // banned by Gossip.Bar, and so expected to be unreachable
+	barred  = "barred"  // banned by Gossip.Bar, and so expected to be unreachable
+	stopped = "stopped" // the page's own node, once its Run has returned
 )
 
 // stateLabel returns the word that the page displays for a member state. It differs from the state only for
@@ -150,6 +151,9 @@ func (h *handler) members(s *state) memberList {
 		if out[id] {
 			m.State, m.Since = barred, nil
 		}
+		if m.Self && s.Node.Stopped {
+			m.State, m.Since = stopped, nil
+		}
 		m.Link = links[id]
 		count[m.State]++
 		list.List = append(list.List, m)
@@ -188,10 +192,13 @@ func (h *handler) meta(m *member, limit int) value {
 	return h.value(gossip.MakeNodeIDKey(m.ID), m.meta, min(limit, gossip.MaxMeta))
 }
 
+// view returns the members.View of Options.History or of the grapevine.Node, or nil if there is none.
+func (h *handler) view() *members.View { return cmp.Or(h.opts.History.members(), nodeview.Of(h.g)) }
+
 // missing returns the failed members that are absent from the given list because their descriptors are gone. It
-// gets them from the members.View of Options.History or of the grapevine.Node, and returns nil if there is no View.
+// gets them from the members.View, and returns nil if there is no View.
 func (h *handler) missing(list []member) (all []member) {
-	view := cmp.Or(h.opts.History.members(), nodeview.Of(h.g))
+	view := h.view()
 	if view == nil {
 		return nil
 	}

@@ -16,7 +16,7 @@ import (
 
 var page = template.Must(template.New("page.html").Funcs(template.FuncMap{
 	"ago": ago, "causeList": causeList, "count": count, "dump": hex.Dump, "label": label, "named": named,
-	"plural": plural, "readable": readable, "seconds": seconds, "short": short, "shortKey": shortKey, "shortValue": shortValue,
+	"plural": plural, "preformatted": preformatted, "seconds": seconds, "sentence": sentence, "short": short, "shortKey": shortKey,
 	"size": size, "span": span, "stateLabel": stateLabel, "visible": visible,
 }).ParseFS(assets, "page.html"))
 
@@ -140,6 +140,12 @@ func (h *handler) bothLists(query, lastKey string) []infoList {
 	}
 	return []infoList{h.search(query, lastKey, isApplicationKey, ""), h.search(query, "", isSystemKey, systemKeys[:]...)}
 }
+
+// CanWrite reports whether the client may write entries, and the node can still accept them.
+func (d *pageData) CanWrite() bool { return d.Allowed && !d.State.Node.Stopped && !d.State.Node.Left }
+
+// CanChange reports whether the page offers to edit and delete the selected entry.
+func (d *pageData) CanChange() bool { return d.CanWrite() && !syskeys.IsOwn(d.Key) }
 
 // SystemFound reports whether any system key matches the search.
 func (d *pageData) SystemFound() bool { return len(d.Infos[1].List) > 0 }

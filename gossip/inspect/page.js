@@ -5,35 +5,50 @@ const reducedMotion = matchMedia('(prefers-reduced-motion: reduce)')
 const live = document.getElementById('live'), lost = document.getElementById('lost'), trouble = document.getElementById('trouble')
 const minInterval = 1000, maxInterval = 5000, requestTimeout = 15000 // in milliseconds
 let timer = 0, request = null, failures = 0, last = new Date().toLocaleTimeString() // last is the time of the latest response
+let title = document.title // as the server has rendered it
 let took = 0 // duration of the latest request, in milliseconds
 let infosDue = performance.now() + minInterval // entries are slow to search in a large replica, so they refresh less often
 
-// morph updates the element was in place to match the element now. It skips elements marked with data-keep.
+// identity returns what identifies an element among its siblings, or '' if only its position does. The text of users goes
+// into data-key and never into an ID, where it could collide with an ID of the page.
+const identity = node => node.id || node.dataset?.key ? node.id + ' ' + (node.dataset.key ?? '') : ''
+
+// hasDraft reports whether a field in the element differs from what the server has put there.
+const hasDraft = element => [...element.querySelectorAll('input, textarea')].some(field => field.value !== field.defaultValue)
+
+// morph updates the element was in place to match the element now. It skips elements marked with data-keep, and those marked
+// with data-draft while they hold text that the user has not yet sent.
 function morph(was, now) {
 	if (was.isEqualNode(now) || was.hasAttribute('data-keep') || now.hasAttribute('data-keep')) return
+	if (was.hasAttribute('data-draft') && hasDraft(was)) return
 	if (was.getAttribute('transform') !== now.getAttribute('transform')) move(was, now)
 	for (const {name} of [...was.attributes]) if (!now.hasAttribute(name) && name !== 'open') was.removeAttribute(name)
 	for (const {name, value} of now.attributes) if (was.getAttribute(name) !== value) was.setAttribute(name, value)
-	const wanted = new Set([...now.children].map(c => c.id)), known = new Map()
+	const wanted = new Set([...now.children].map(identity)), known = new Map()
 	for (const c of [...was.children]) {
-		if (!c.id) continue
-		if (wanted.has(c.id)) known.set(c.id, c)
+		if (!identity(c)) continue
+		if (wanted.has(identity(c))) known.set(identity(c), c)
 		else c.remove()
 	}
 	let at = was.firstChild
+	const drop = () => {
+		const next = at.nextSibling
+		at.remove()
+		at = next
+	}
 	for (const child of [...now.childNodes]) {
-		const old = child.id ? known.get(child.id) : at && !at.id && at.nodeName === child.nodeName ? at : null
+		const old = identity(child) ? known.get(identity(child)) : at && !identity(at) && at.nodeName === child.nodeName ? at : null
 		if (!old) { was.insertBefore(document.importNode(child, true), at); continue }
+		// An element that moves loses its focus and scroll position, so drop what has only a position instead.
+		while (at && at !== old && !identity(at)) drop()
 		if (old === at) at = at.nextSibling
 		else was.insertBefore(old, at)
 		if (old.nodeType === Node.ELEMENT_NODE) morph(old, child)
 		else if (old.data !== child.data) old.data = child.data
 	}
-	while (at) {
-		const next = at.nextSibling
-		at.remove()
-		at = next
-	}
+	while (at) drop()
+	// A field in which the user has typed no longer follows the server's text, even after the typing was undone.
+	if (was.hasAttribute('data-draft') && hasDraft(was)) was.querySelector('form').reset()
 }
 
 // move animates an element of the diagram from its old position to its new one.
@@ -51,15 +66,34 @@ function show(page) {
 	for (let e = document.activeElement; e; e = e.parentElement) focused.push(e)
 	for (const part of ['header', 'main']) morph(document.querySelector(part), page.querySelector(part))
 	if (document.activeElement !== focused[0]) focused.find(e => e.isConnected && e.matches('a, button, input, textarea, summary, [tabindex]'))?.focus({preventScroll: true})
-	document.title = page.title
+	title = page.title
+}
+
+// setTitle shows the verdict's mark in the title only while the page knows it to be current.
+function setTitle() {
+	if (document.body.classList.contains('stale')) document.title = title.replace(/^./, '?')
+	else document.title = document.hidden ? title.replace(/^✓ /, '') : title // a hidden page does not refresh
 }
 
 // setReachable updates the indicators that show whether the node is responding.
 function setReachable(reachable) {
 	const gone = reachable ? '' : 'This node has not responded since ' + last + '. Its last known state is shown below.'
 	if (lost.textContent !== gone) lost.textContent = gone
-	live.textContent = reachable ? 'Live' : ''
+	live.textContent = !reachable ? '' : document.querySelector('main.stopped') ? 'Stopped' : 'Live'
 	document.body.classList.toggle('stale', !reachable)
+	setTitle()
+	avoidAlerts()
+}
+
+// setTrouble shows the text or nodes that say why a request has failed. Without arguments, it closes that message.
+function setTrouble(...message) {
+	trouble.replaceChildren(...message)
+	avoidAlerts()
+}
+
+// avoidAlerts makes the browser scroll an element to below the alerts, which stay at the top of the screen.
+function avoidAlerts() {
+	document.documentElement.style.scrollPaddingTop = document.getElementById('alerts').offsetHeight + 12 + 'px'
 }
 
 async function refresh() {
@@ -96,8 +130,10 @@ async function refresh() {
 	timer = setTimeout(refresh, Math.min(maxInterval, interval))
 }
 
-// visit refreshes the whole page, including the entries, after the URL has changed.
+// visit refreshes the whole page, including the entries, after the user has done something. That also ends the error of
+// the previous action.
 function visit() {
+	setTrouble()
 	infosDue = 0
 	return refresh()
 }
@@ -134,7 +170,11 @@ document.addEventListener('input', event => {
 		visit()
 	}, 250)
 })
-document.addEventListener('visibilitychange', refresh)
+document.addEventListener('visibilitychange', () => {
+	if (document.hidden) setTitle()
+	refresh()
+})
+document.getElementById('dismiss').addEventListener('click', () => setTrouble())
 
 // Handle internal links and POST forms without reloading the page.
 addEventListener('popstate', () => {
@@ -147,8 +187,13 @@ document.addEventListener('click', async event => {
 	event.preventDefault()
 	clearTimeout(typing)
 	history.pushState(null, '', withSearches(link.getAttribute('href')))
+	const closed = link.id === 'close' && link.closest('#info').dataset.key
 	await visit()
-	reveal(location.hash.slice(1))
+	// Closing an entry returns to its row, if the list has it.
+	const row = [...document.querySelectorAll('#infos tr')].find(row => row.dataset.key === closed && row.checkVisibility())
+	if (!row) return reveal(location.hash.slice(1))
+	row.querySelector('a').focus({preventScroll: true})
+	row.scrollIntoView({block: 'nearest'})
 })
 document.addEventListener('submit', async event => {
 	const form = event.target, button = event.submitter
@@ -161,13 +206,17 @@ document.addEventListener('submit', async event => {
 		const address = new URL(form.getAttribute('action'), location.href) // location.href omits any password, which fetch would reject
 		const response = await fetch(address, {method: 'POST', body})
 		const page = new DOMParser().parseFromString(await response.text(), 'text/html')
-		trouble.textContent = page.getElementById('trouble').textContent
+		setTrouble(...page.getElementById('trouble').childNodes)
 		if (!response.ok) return
 		form.reset()
 		history.replaceState(null, '', withSearches(response.url))
 		await visit()
 		if (body.has('value')) reveal('info') // show the new entry, as the redirect does without JavaScript
-	} catch { trouble.textContent = 'Request failed: this node is not responding.'
-	} finally { button.ariaDisabled = null }
+	} catch {
+		setTrouble('Request failed: this node is not responding.')
+	} finally {
+		button.ariaDisabled = null
+		if (trouble.textContent) (form.contains(button) ? form : button).scrollIntoView({block: 'nearest'})
+	}
 })
 refresh()

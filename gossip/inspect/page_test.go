@@ -3,6 +3,7 @@ package inspect_test
 import (
 	"context"
 	"fmt"
+	"net/url"
 	"regexp"
 	"strings"
 	"testing"
@@ -62,8 +63,9 @@ func TestApplicationKeysComeFirst(t *testing.T) {
 }
 
 func firstInfo(page string) string {
-	if m := regexp.MustCompile(`<tr id="info-([^"]*)"`).FindStringSubmatch(page); m != nil {
-		return m[1]
+	if m := regexp.MustCompile(`<tr data-key="([^"]*)"`).FindStringSubmatch(page); m != nil {
+		key, _ := url.QueryUnescape(m[1])
+		return key
 	}
 	return ""
 }
@@ -146,7 +148,7 @@ func TestAccessibleNames(t *testing.T) {
 			PageOf: func(id gossip.NodeID) string { return fmt.Sprintf("../%d/", id) },
 		}), "/")
 		for _, want := range []string{`aria-label="Kill web-1 (node 1)"`, `aria-label="Kill web-2 (node 2)"`,
-			`<a href="../2/" aria-label="Page of web-2 (node 2)">`, " · shop v1.4 · started 11 s ago"} {
+			`<a href="../2/" aria-label="Page of web-2 (node 2)">`, " · <bdi>shop v1.4</bdi> · started 11 s ago"} {
 			if !strings.Contains(page, want) {
 				t.Errorf("the page does not have %s", want)
 			}
@@ -169,5 +171,47 @@ func TestEventsAreSystemKeys(t *testing.T) {
 		if a, s := strings.Count(application, key), strings.Count(system, key); a != 0 || s != 2 {
 			t.Errorf("%d application keys and %d system keys belong to the topic, want 0 and 2", a, s)
 		}
+	})
+}
+
+// TestUserTextIsNoID checks that no key or search ends up in an ID, where it could collide with another.
+func TestUserTextIsNoID(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, _ := start(t, net, 1)
+		add(t, g, "web", "v")
+		pass(time.Second)
+		page := read(t, inspect.Handler(g, &inspect.Options{Allow: allowAll}), "/?key=web&q=web&member=web&after=weak")
+		if ids := regexp.MustCompile(` id="[^"]*we[ab][^"]*"`).FindAllString(page, -1); ids != nil || firstInfo(page) != "web" {
+			t.Errorf("the page has the IDs %q and lists %q, want no such IDs and the key web", ids, firstInfo(page))
+		}
+	})
+}
+
+func TestNavigationMatchesHeadings(t *testing.T) {
+	page := read(t, inspect.Handler(create(t, gossiptest.NewNetwork(nil, nil), 1), nil), "/")
+	for _, m := range regexp.MustCompile(`<h2 id="(\w+)-title">([^<]*)`).FindAllStringSubmatch(page, -1) {
+		if link := `<a href="#` + m[1] + `">` + strings.TrimSpace(m[2]) + "</a>"; !strings.Contains(page, link) {
+			t.Errorf("the page does not have %s", link)
+		}
+	}
+	if links, headings := strings.Count(page, `<a href="#`), strings.Count(page, "<h2"); links != headings {
+		t.Errorf("the page has %d links to its %d sections", links, headings)
+	}
+}
+
+func TestPageOfStoppedNode(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		nodes, stops := startAll(t, net, 2)
+		add(t, nodes[0], "k", "v")
+		pass(time.Second)
+		if err := stops[0](); err != nil {
+			t.Fatal(err)
+		}
+		h := inspect.Handler(nodes[0], &inspect.Options{Allow: allowAll})
+		wantCounts(t, h, "/?key=k", map[string]int{
+			`<tr id="member-1" class="stopped">`: 1, `class="dot stopped self"`: 1, `<main id="main" class="stopped">`: 1,
+			">Stopped</p>": 1, "2, as of when this node stopped": 1, "<textarea": 0, `name="delete"`: 0,
+		})
+		wantCounts(t, h, "/state.json", map[string]int{`"state": "stopped"`: 1})
 	})
 }

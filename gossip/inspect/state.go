@@ -52,7 +52,8 @@ type state struct {
 	busyPrefix                     string
 
 	reported          []warning // the result of handler.reportedProblems
-	partitions        int       // the result of countPartitions
+	partitions        int       // the first result of findPartitions
+	cutOff            []string  // its second result
 	pauses            hook.Pauses
 	dropsLargePackets bool
 }
@@ -156,7 +157,7 @@ func (h *handler) state(nodes []*gossip.Gossip) state {
 		Node: node{
 			ID: status.NodeID, Name: h.g.NodeName(status.NodeID), Zone: status.Zone, Cluster: status.ClusterID,
 			Ready: status.Ready, Partitioned: status.Partitioned, CaughtUp: status.CaughtUp,
-			Stopped: stopped(h.g), Incarnation: status.Incarnation, ClockOffset: status.ClockOffset.Seconds(),
+			Stopped: hasStopped(h.g), Incarnation: status.Incarnation, ClockOffset: status.ClockOffset.Seconds(),
 			Started: status.Started, Program: h.program, Infos: status.Infos, InfosLimit: status.InfosLimit,
 			LagSince: status.Lag.Since, LagWrites: status.Lag.Writes, Stalled: status.Lag.Stalled, Withheld: status.Withheld,
 		},
@@ -181,11 +182,7 @@ func (h *handler) state(nodes []*gossip.Gossip) state {
 	if err := transport.CheckTLS(h.opts.TLS); err != nil {
 		s.Node.Certificate = h.private(err.Error())
 	}
-	if _, err := h.g.GetInfo(gossip.MakeNodeIDKey(status.NodeID)); err != nil {
-		// The node's own descriptor is missing. If the node has an ID and has started, it must have left, because
-		// only Leave deletes the descriptor.
-		s.Node.Left = status.NodeID != 0 && status.Incarnation != 0
-	}
+	s.Node.Left = hasLeft(h.g, status)
 	for _, k := range status.Links {
 		s.Links = append(s.Links, link{
 			ID: k.Peer.NodeID, Name: k.Peer.Name, Zone: k.Zone, Address: k.Peer.Addr.String(),
@@ -222,7 +219,7 @@ func (h *handler) state(nodes []*gossip.Gossip) state {
 			s.Node.Program = m.Build
 		}
 	}
-	s.partitions = countPartitions(&s, nodes)
+	s.partitions, s.cutOff = findPartitions(&s, nodes)
 	s.Verdict = assess(&s)
 	return s
 }

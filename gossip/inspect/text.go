@@ -2,83 +2,61 @@ package inspect
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/clipperhouse/uax29/v2/graphemes"
 )
 
-// visible returns a key, or text that may quote one, with an escape sequence for each character that could disguise the
-// key. Keys come from peers, and an invisible character or an unusual space would make one key look like another.
-func visible(text string) string {
-	return escape(text, func(before, r, after rune) bool {
-		switch {
-		case r == '\u200c': // separates the letters of a Persian word, which changes their shape
-			return !unicode.Is(unicode.Arabic, before) || !unicode.Is(unicode.Arabic, after)
-		case r == '\u200d': // joins two emoji into one
-			return !isEmoji(before) && before != emojiSelector || !isEmoji(after)
-		case r == emojiSelector:
-			return !isEmoji(before)
-		}
-		return !unicode.IsPrint(r) || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
-	})
-}
-
-// emojiSelector makes the preceding symbol appear as an emoji.
-const emojiSelector = '\ufe0f'
-
-// isEmoji reports whether r is a pictograph or a skin tone, or another symbol beyond ASCII.
-func isEmoji(r rune) bool { return r >= utf8.RuneSelf && unicode.In(r, unicode.So, unicode.Sk) }
-
-// readable returns a value as it was written. It escapes only the control characters, and those that override the
-// direction of the text after them.
-func readable(text string) string {
-	return escape(text, func(_, r, _ rune) bool {
-		return unicode.IsControl(r) || '\u202a' <= r && r <= '\u202e' || '\u2066' <= r && r <= '\u2069'
-	})
-}
-
-// escape replaces each character of text for which needsEscape is true with an escape sequence, except for line breaks and
-// tabs. It also passes the neighbors of the character, which are 0 at the ends of text.
-func escape(text string, needsEscape func(before, r, after rune) bool) string {
-	var b strings.Builder
-	runes := []rune("\x00" + text + "\x00")
-	for i := 1; i < len(runes)-1; i++ {
-		if r := runes[i]; r == '\n' || r == '\t' || !needsEscape(runes[i-1], r, runes[i+1]) {
-			b.WriteRune(r)
-		} else {
-			quoted := strconv.QuoteRuneToASCII(r)
-			b.WriteString(quoted[1 : len(quoted)-1])
-		}
-	}
-	return b.String()
-}
-
 // short formats a name as a single line of at most n characters, and escapes it as visible does.
-func short(n int, text string) string { return visible(truncate(n, text)) }
+func short(n int, text string) string { return visible(truncate(n, text, false)) }
 
-// shortValue is like short, for a value.
-func shortValue(n int, text string) string { return readable(truncate(n, text)) }
-
-// truncate collapses the spaces, tabs and line breaks in text, and cuts it to n characters.
-func truncate(n int, text string) string {
+// truncate collapses the spaces, tabs and line breaks in text, and cuts it to n characters. It ends the result with an
+// ellipsis if it has cut the text, or if isCut says that the caller has.
+func truncate(n int, text string, isCut bool) string {
 	isSpace := func(r rune) bool { return r < utf8.RuneSelf && unicode.IsSpace(r) }
-	text = strings.Join(strings.FieldsFunc(text[:min(len(text), utf8.UTFMax*n+utf8.UTFMax)], isSpace), " ")
-	if utf8.RuneCountInString(text) > n {
-		text = string([]rune(text)[:n-1]) + "…"
+	start := head(utf8.UTFMax*n, text) // bounds the work for a long text
+	line := strings.Join(strings.FieldsFunc(start, isSpace), " ")
+	if isCut || start != text || utf8.RuneCountInString(line) > n {
+		return head(n-1, line) + "…"
 	}
-	return text
+	return line
 }
 
 // shortKey formats a key as a single line of about n characters. It elides the middle of a long key, because long
 // keys usually differ at the end. Unlike short, it preserves spaces and escapes tabs and line breaks, so that
 // distinct keys look distinct.
 func shortKey(n int, key string) string {
-	if r := []rune(key); len(r) > n {
-		key = string(r[:n/2]) + "…" + string(r[len(r)-n/2+1:])
+	if utf8.RuneCountInString(key) > n {
+		key = head(n/2, key) + "…" + tail(n/2-1, key)
 	}
 	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(visible(key))
+}
+
+// head returns the grapheme clusters that fit into the first n characters of text. A part of a cluster would look like
+// another character, such as a letter without its accent.
+func head(n int, text string) string {
+	for clusters := graphemes.FromString(text); clusters.Next(); {
+		n -= utf8.RuneCountInString(clusters.Value())
+		if n < 0 {
+			return text[:clusters.Start()]
+		}
+	}
+	return text
+}
+
+// tail returns the grapheme clusters that fit into the last n characters of text.
+func tail(n int, text string) string {
+	excess := utf8.RuneCountInString(text) - n
+	for clusters := graphemes.FromString(text); clusters.Next(); {
+		if excess <= 0 {
+			return text[clusters.Start():]
+		}
+		excess -= utf8.RuneCountInString(clusters.Value())
+	}
+	return ""
 }
 
 // count formats an integer with commas as thousands separators.

@@ -76,18 +76,27 @@ func connect(s *state, nodes []*gossip.Gossip) *topology {
 	return n
 }
 
-// countPartitions returns the number of partitions that the diagram shows. It returns 0 unless nodes has all live members,
-// because a link that the diagram does not know could otherwise connect its parts.
-func countPartitions(s *state, nodes []*gossip.Gossip) int {
+// findPartitions returns the number of partitions that the diagram shows, and the labels of the running nodes outside this
+// node's partition. It returns 0 unless nodes has all live members, because a link that the diagram does not know could
+// otherwise connect its parts.
+func findPartitions(s *state, nodes []*gossip.Gossip) (count int, cutOff []string) {
 	isHere := map[gossip.NodeID]bool{}
 	for _, g := range nodes {
 		isHere[g.GetNodeID()] = true
 	}
 	isElsewhere := func(m member) bool { return m.State == alive && !isHere[m.ID] }
 	if len(nodes) == 0 || len(nodes) > maxDots || slices.ContainsFunc(s.Members.all, isElsewhere) {
-		return 0
+		return 0, nil
 	}
-	return len(connect(s, nodes).parts)
+	n := connect(s, nodes)
+	others := slices.Concat(n.parts[1:]...)
+	slices.SortFunc(others, func(a, b int) int { return cmp.Compare(n.dots[a].ID, n.dots[b].ID) })
+	for _, i := range others {
+		if d := n.dots[i]; d.needsLinks {
+			cutOff = append(cutOff, label(d.ID, d.Name))
+		}
+	}
+	return len(n.parts), cutOff
 }
 
 // add adds a node unless it is already present. It returns false if the node does not fit because the topology has
@@ -126,10 +135,13 @@ func (n *topology) addNodes(nodes []*gossip.Gossip) {
 	ended := map[gossip.NodeID]bool{}
 	for _, g := range nodes {
 		id := g.GetNodeID()
-		if stopped(g) {
+		if hasStopped(g) {
 			ended[id] = true
 		} else if id != 0 && n.add(id, g.NodeName(id), suspect) {
-			running[id] = g.Status().Links
+			status := g.Status()
+			running[id] = status.Links
+			n.dots[n.at[id]].needsLinks = status.Incarnation != 0 && !hasLeft(g, status) &&
+				g.Clock().Now().Sub(status.Started) >= joinTime
 		}
 	}
 	for id, links := range running {
@@ -149,8 +161,18 @@ func (n *topology) addNodes(nodes []*gossip.Gossip) {
 	}
 }
 
-// stopped reports whether g.Run has returned.
-func stopped(g *gossip.Gossip) bool {
+// joinTime is how long a node that has just started may be without a link before it counts as a partition.
+const joinTime = 2 * time.Second
+
+// hasLeft reports whether g, whose current status is given, has left the cluster. A node that has an ID and has started
+// must have left if its own descriptor is missing, because only Leave deletes the descriptor.
+func hasLeft(g *gossip.Gossip, status gossip.Status) bool {
+	_, err := g.GetInfo(gossip.MakeNodeIDKey(status.NodeID))
+	return err != nil && status.NodeID != 0 && status.Incarnation != 0
+}
+
+// hasStopped reports whether g.Run has returned.
+func hasStopped(g *gossip.Gossip) bool {
 	select {
 	case <-g.Done():
 		return true
@@ -172,8 +194,8 @@ func (n *topology) sortedLinks() []pair {
 }
 
 // split groups the nodes into partitions, which are the connected components of the topology. The first partition
-// is this node's. Nodes without any link also go in the first partition, so that a node does not move in the
-// diagram when it fails.
+// is this node's. A node without any link is a partition of its own if it is known to be running. Otherwise it goes in the
+// first partition, so that a node does not move in the diagram when it fails.
 func (n *topology) split() {
 	group := make([]int, len(n.dots)) // union-find forest: each dot's parent
 	for i := range group {
@@ -185,17 +207,20 @@ func (n *topology) split() {
 		}
 		return i
 	}
-	linked := make([]bool, len(n.dots))
+	isActive := make([]bool, len(n.dots)) // whether each node has a link or needs one
+	for i, d := range n.dots {
+		isActive[i] = d.needsLinks
+	}
 	for p, class := range n.links {
 		if class != loose {
 			a, b := n.at[p.a], n.at[p.b]
-			linked[a], linked[b] = true, true
+			isActive[a], isActive[b] = true, true
 			a, b = first(a), first(b)
 			group[max(a, b)] = min(a, b)
 		}
 	}
-	home := slices.Index(linked, true)
-	if self := slices.IndexFunc(n.dots, func(d dot) bool { return d.Self }); linked[self] || home < 0 {
+	home := slices.Index(isActive, true)
+	if self := slices.IndexFunc(n.dots, func(d dot) bool { return d.Self }); isActive[self] || home < 0 {
 		home = self
 	}
 	home = first(home)
@@ -203,7 +228,7 @@ func (n *topology) split() {
 	part := map[int]int{home: 0}
 	for i := range n.dots {
 		to := first(i)
-		if !linked[i] {
+		if !isActive[i] {
 			to = home
 		}
 		if _, ok := part[to]; !ok {
@@ -217,7 +242,7 @@ func (n *topology) split() {
 // Title returns the tooltip for d: the node's name, state, zone and role.
 func (d dot) Title() string {
 	title := fmt.Sprintf("%s: %s", label(d.ID, d.Name), stateLabel(d.State))
-	if d.Self {
+	if d.Self && d.State != stopped {
 		title = label(d.ID, d.Name) + ": this node"
 	}
 	if d.Zone != "" {
@@ -240,11 +265,50 @@ type route struct {
 	without map[gossip.NodeID]bool // nodes that do not have this version
 }
 
+// Summary says which nodes have the entry, and how long it took to reach them.
+func (w *route) Summary() string {
+	var text string
+	switch {
+	case w.Of == 0 && w.Hops > 0:
+		return "it arrived in " + plural(w.Hops, "hop", "hops")
+	case w.Of == 0:
+		return "it was written on this node"
+	case w.Have == 0:
+		return "no running node has it"
+	case w.Of == 1:
+		text = "the only running node has it"
+	case w.Have == 1:
+		text = fmt.Sprintf("1 of %s nodes has it", count(w.Of))
+	case w.Of == 2:
+		text = "both nodes have it"
+	case w.Have == w.Of:
+		text = fmt.Sprintf("all %s nodes have it", count(w.Of))
+	default:
+		text = fmt.Sprintf("%s of %s nodes have it", count(w.Have), count(w.Of))
+	}
+	if w.Hops == 0 {
+		return text
+	}
+	if w.Last > 0 {
+		text += ", within " + span(w.Last)
+	}
+	return text + ", in at most " + plural(w.Hops, "hop", "hops")
+}
+
 // A step is one link of a route. If indirect is true, the step stands for several links through unknown nodes.
 type step struct {
-	from, to gossip.NodeID
-	hops     int // number of links between the entry's writer and the node at the end of this step
+	from, to gossip.NodeID // from is 0 if it is unknown
+	hops     int           // number of links between the entry's writer and the node at the end of this step
 	indirect bool
+}
+
+// lastStep returns the step by which the entry e reached the node with the given ID. A node forgets which peer has
+// delivered an entry once their link closes, but that of a first hop can only be the writer.
+func lastStep(e gossip.Explanation, id gossip.NodeID) step {
+	if e.Info.Hops == 1 {
+		return step{e.Info.NodeID, id, 1, false}
+	}
+	return step{e.Peer.NodeID, id, e.Info.Hops, false}
 }
 
 // route traces the links over which the entry under key reached each of the given nodes. It considers only the
@@ -257,19 +321,18 @@ func (h *handler) route(key string, self gossip.NodeID, nodes []*gossip.Gossip) 
 	}
 	w := &route{version: e.Seq ^ e.Incarnation<<32 ^ uint64(e.Info.NodeID)<<20, Hops: e.Info.Hops}
 	if nodes == nil {
-		switch hops := e.Info.Hops; {
-		case hops == 1:
-			w.steps = []step{{e.Info.NodeID, self, 1, false}}
-		case hops == 0 || e.Peer.NodeID == 0:
-		default:
-			w.steps = []step{{e.Info.NodeID, e.Peer.NodeID, hops - 1, hops > 2}, {e.Peer.NodeID, self, hops, false}}
+		if w.Hops > 1 && e.Peer.NodeID != 0 {
+			w.steps = append(w.steps, step{e.Info.NodeID, e.Peer.NodeID, w.Hops - 1, w.Hops > 2})
+		}
+		if w.Hops > 0 {
+			w.steps = append(w.steps, lastStep(e, self))
 		}
 		return w
 	}
 	w.without = map[gossip.NodeID]bool{}
 	written, last := e.Info.Stamp, time.Time{}
 	for _, g := range nodes {
-		if stopped(g) {
+		if hasStopped(g) {
 			continue
 		}
 		id := g.GetNodeID()
@@ -291,8 +354,8 @@ func (h *handler) route(key string, self gossip.NodeID, nodes []*gossip.Gossip) 
 		if (x.Delay == 0 || x.Info.Known != x.Info.Age) && x.Taken.After(last) {
 			last = x.Taken
 		}
-		if x.Peer.NodeID != 0 {
-			w.steps = append(w.steps, step{x.Peer.NodeID, id, x.Info.Hops, false})
+		if x.Info.Hops > 0 {
+			w.steps = append(w.steps, lastStep(x, id))
 		}
 	}
 	w.Last = max(0, last.Sub(written))

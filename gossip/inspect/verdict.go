@@ -48,7 +48,7 @@ func assess(s *state) verdict {
 	switch {
 	case s.Node.Stopped:
 		say(levelError, "This node has stopped.",
-			"Its last state is shown below. For the reason, see the log or the error returned by Run.")
+			"The rest of this page is its last state, and is out of date. For the reason, see the log or the error returned by Run.")
 		return v
 	case s.Node.Incarnation == 0 && s.Node.StoreError != "":
 		say(levelError, "This node cannot start because its Store is failing.", "Check the disk: "+s.Node.StoreError+".")
@@ -84,7 +84,11 @@ func assess(s *state) verdict {
 		say(levelError, "The cluster is partitioned, or is recovering from a partition.", noSentinel)
 	}
 	if s.partitions > 1 {
-		say(levelError, fmt.Sprintf("The cluster is split into %d partitions.", s.partitions), "A write reaches only the nodes on its own side.")
+		detail := "A write reaches only the nodes on its own side."
+		if len(s.cutOff) > 0 {
+			detail += " Cut off from this node: " + firstNames(s.cutOff) + "."
+		}
+		say(levelError, fmt.Sprintf("The cluster is split into %d partitions.", s.partitions), detail)
 	}
 	if s.Node.AddressError != "" && !s.Node.Paused { // a paused node answers no dials
 		say(levelWarning, "Other nodes cannot reach this node at its advertised address.", "Cause: "+s.Node.AddressError+".")
@@ -352,15 +356,20 @@ func (l memberList) sharedAddress() (addr, several string) {
 }
 
 func (l memberList) list(has func(m member) bool) string {
-	const most = 4
 	var names []string
 	for _, m := range l.all {
 		if has(m) {
 			names = append(names, label(m.ID, m.Name))
 		}
 	}
+	return firstNames(names)
+}
+
+// firstNames returns the first few names, separated by commas.
+func firstNames(names []string) string {
+	const most = 4
 	if len(names) > most {
-		names = append(names[:most], "and others")
+		return strings.Join(names[:most], ", ") + ", and others"
 	}
 	return strings.Join(names, ", ")
 }

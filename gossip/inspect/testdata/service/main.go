@@ -46,7 +46,7 @@ func main() {
 		{"binary", append(bytes.Repeat([]byte{0xff}, gossip.MaxMeta-5), "<img>"...)},
 	} {
 		n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "page", Name: member.name, Meta: member.meta,
-			Listen: "127.0.0.1:0", Seeds: seeds, Setup: func(n *grapevine.Node) error {
+			Zone: "australia-southeast1-" + member.name[:1], Listen: "127.0.0.1:0", Seeds: seeds, Setup: func(n *grapevine.Node) error {
 				return errors.Join(n.Handle(method, handle, nil), n.Handle(longName, handle, nil))
 			}})
 		check(err)
