@@ -40,6 +40,17 @@ func (c *cluster) converge(ctx context.Context, rep *report) error {
 	return nil
 }
 
+// waitReady waits until every node is ready. The nodes of a new cluster become ready only while all their seeds are
+// running, so they would wait for a seed that was killed before that.
+func (c *cluster) waitReady(ctx context.Context) error {
+	for _, n := range c.nodes {
+		if err := n.gossip.WaitReady(ctx); err != nil {
+			return fmt.Errorf("node %d: %w", n.id, err)
+		}
+	}
+	return nil
+}
+
 func (c *cluster) drawLinks(rep *report) {
 	fmt.Fprintln(c.progress, "\nlinks (> dialed, < accepted)")
 	for _, n := range c.alive() {

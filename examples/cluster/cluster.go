@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -17,12 +18,14 @@ import (
 // seeds is the number of nodes that serve as seeds: the nodes that a starting node dials to join the cluster.
 const seeds = 3
 
+// zones are the availability zones over which the nodes are spread.
+var zones = [...]string{"east", "south", "west"}
+
 // cluster holds all the nodes and the writer for progress messages.
 type cluster struct {
 	progress  io.Writer
 	stableFor time.Duration // How long the links must be unchanged to count as stable.
 	resolver  resolver.Resolver
-	observer  *gossip.Observer
 	started   time.Time
 	changed   chan struct{} // Signaled when an entry or a link changes. It has capacity 1.
 	relinked  chan struct{} // Signaled when a link changes. It has capacity 1.
@@ -35,11 +38,6 @@ type cluster struct {
 // newCluster opens a listener for each node, and then starts them all together.
 func newCluster(o options, progress io.Writer) (*cluster, error) {
 	c := &cluster{progress: progress, stableFor: o.stableFor, changed: make(chan struct{}, 1), relinked: make(chan struct{}, 1)}
-	relink := func(gossip.Peer) {
-		notify(c.relinked)
-		notify(c.changed)
-	}
-	c.observer = &gossip.Observer{LinkUp: relink, LinkDown: relink}
 	var transports []transport.Transport
 	var known []transport.Addr
 	for i := range o.nodes {
@@ -65,25 +63,34 @@ func newCluster(o options, progress io.Writer) (*cluster, error) {
 	}
 	c.started = time.Now()
 	for _, nd := range c.nodes {
-		nd.stop = nd.gossip.Start(context.Background())
+		nd.start()
 	}
 	return c, nil
 }
 
 // assemble creates the gossip.Gossip for n.
 func (c *cluster) assemble(n *node, t transport.Transport) (err error) {
+	relink := func(gossip.Peer) {
+		notify(c.relinked)
+		notify(c.changed)
+	}
+	n.history = new(inspect.History)
 	n.gossip, err = gossip.New(gossip.Config{
 		ClusterID: "example",
 		Transport: t,
 		Resolvers: []resolver.Resolver{c.resolver},
 		NodeID:    n.id,
-		Observer:  c.observer,
+		Zone:      zones[int(n.id-1)%len(zones)],
+		Observer:  &gossip.Observer{LinkUp: relink, LinkDown: relink},
 	})
 	if err == nil {
 		_, err = n.gossip.RegisterCallback("", func(key string, _ []byte) {
 			n.learned.add(key)
 			notify(c.changed)
 		})
+	}
+	if err == nil {
+		err = errors.Join(n.followMembers(), n.serveGreetings())
 	}
 	if err != nil {
 		return fmt.Errorf("node %d: %w", n.id, err)

@@ -1,6 +1,6 @@
-// Command cluster runs a cluster of real nodes in one process, connected by TCP over loopback. It reports how
-// quickly the nodes discover each other, spread an update, and recover when some are killed. It then serves a live
-// page, where you can kill nodes and partition the network, until it is interrupted.
+// Command cluster runs a cluster of real nodes in one process, in three zones, connected by TCP over loopback. It reports
+// how quickly the nodes discover each other, spread an update, and recover when some are killed. It then serves a live
+// page until it is interrupted, where you can write values, publish events, make calls, kill nodes and partition the network.
 //
 //	go run ./examples/cluster
 //	go run ./examples/cluster -nodes 50 -for 30s -kill 5 -json
@@ -128,6 +128,11 @@ func show(ctx context.Context, c *cluster, o options, rep *report) error {
 	c.drawLinks(rep)
 	if err := c.update(ctx, rep); err != nil {
 		return err
+	}
+	if o.kill > 0 || o.runFor == 0 { // The live page can kill nodes too.
+		if err := c.waitReady(ctx); err != nil {
+			return err
+		}
 	}
 	if o.kill == 0 {
 		rep.Recovered = true // No node was killed, so there is nothing to recover from.

@@ -10,6 +10,8 @@ import (
 	"sync"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/inspect"
+	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -20,6 +22,8 @@ type node struct {
 	addr    string // The listen address, which is reused after a restart.
 	grpc    bool   // Whether the node uses gRPC instead of the default transport.
 	gossip  *gossip.Gossip
+	history *inspect.History
+	readers sync.WaitGroup // The goroutines that read the node's events and members. They end when the node stops.
 	sockets sockets
 	copies  copies
 	learned keys
@@ -47,6 +51,34 @@ func (n *node) listen() (transport.Transport, error) {
 		return nil, err
 	}
 	return n.copies.count(t), nil
+}
+
+// start runs the node until n.stop is called.
+func (n *node) start() {
+	stop := n.gossip.Start(context.Background())
+	n.dead = false
+	n.stop = func() error {
+		defer n.readers.Wait()
+		return stop()
+	}
+}
+
+// followMembers records in n.history when members join, fail and recover, until the node stops.
+func (n *node) followMembers() error {
+	view, err := members.New(n.gossip, nil)
+	if err != nil {
+		return err
+	}
+	stop, err := view.Start(context.Background())
+	if err != nil {
+		return err
+	}
+	history := n.history
+	n.readers.Go(func() {
+		defer stop()
+		history.Follow(context.Background(), view)
+	})
+	return nil
 }
 
 // kill simulates a crash: it closes the node's connections and blocks any new ones.

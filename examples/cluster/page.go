@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -16,6 +17,9 @@ import (
 
 // servePage serves every node's live page on a loopback port until ctx is canceled.
 func (c *cluster) servePage(ctx context.Context) error {
+	if err := c.greet(ctx); err != nil {
+		return err
+	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -31,21 +35,35 @@ func (c *cluster) servePage(ctx context.Context) error {
 	return nil
 }
 
-// pages returns a handler that serves the page of node 1 at /1/, that of node 2 at /2/, and so on.
+// pages returns a handler that serves the page of node 1 at /1/, that of node 2 at /2/, and so on. It redirects / to the
+// first page.
 func (c *cluster) pages() http.Handler {
 	options := &inspect.Options{Allow: fromHere, Nodes: c.gossips, Actions: c.buttons(),
 		PageOf: func(id gossip.NodeID) string { return fmt.Sprintf("../%d/", id) }}
 	mux := http.NewServeMux()
+	mux.Handle("/{$}", http.RedirectHandler("/1/", http.StatusFound))
 	mux.HandleFunc("/{node}/", func(w http.ResponseWriter, r *http.Request) {
-		all := c.gossips() // Look the node up on each request, because a restart replaces its Gossip.
-		i, err := strconv.Atoi(r.PathValue("node"))
-		if err != nil || i < 1 || i > len(all) {
-			http.NotFound(w, r)
-			return
-		}
-		inspect.Handler(all[i-1], options).ServeHTTP(w, r)
+		id, _ := strconv.ParseUint(r.PathValue("node"), 10, 64) // No node has the ID 0.
+		page := http.NotFoundHandler()
+		// Look the node up on each request, because a restart replaces its Gossip.
+		c.with(gossip.NodeID(id), func(n *node) error {
+			page = n.page(*options)
+			return nil
+		})
+		page.ServeHTTP(w, r)
 	})
 	return mux
+}
+
+// page returns the page of n, with the node's own events and buttons added to options.
+func (n *node) page(options inspect.Options) http.Handler {
+	g := n.gossip
+	options.History = n.history
+	options.Actions = slices.Concat(options.Actions, []inspect.Action{
+		{Name: "Publish an event", Do: func(ctx context.Context, _ gossip.NodeID) error { return publishGreeting(ctx, g) }},
+		{Name: "Call all nodes", Do: func(ctx context.Context, _ gossip.NodeID) error { return callAll(ctx, g) }},
+	})
+	return inspect.Handler(g, &options)
 }
 
 // fromHere reports whether the request's Host header is a loopback address or "localhost". This defeats DNS
@@ -99,7 +117,7 @@ func (c *cluster) restart(_ context.Context, id gossip.NodeID) error {
 		if err := c.assemble(n, t); err != nil {
 			return err
 		}
-		n.stop, n.dead = n.gossip.Start(context.Background()), false
+		n.start()
 		return nil
 	})
 }

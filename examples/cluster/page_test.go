@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -100,11 +102,43 @@ func TestPagesAreForThisMachine(t *testing.T) {
 			t.Errorf("GET /1/ of host %q = %d, with buttons: %t, want %t", host, w.Code, got, want)
 		}
 	}
-	for _, path := range []string{"/", "/0/", "/2/", "/x/"} {
+	w := httptest.NewRecorder()
+	c.pages().ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+	if got := w.Header().Get("Location"); got != "/1/" {
+		t.Errorf("GET / = %d and leads to %q, want /1/", w.Code, got)
+	}
+	for _, path := range []string{"/0/", "/2/", "/x/"} {
 		w := httptest.NewRecorder()
 		c.pages().ServeHTTP(w, httptest.NewRequest("GET", path, nil))
 		if w.Code != 404 {
 			t.Errorf("GET %s = %d, want 404", path, w.Code)
+		}
+	}
+}
+
+// TestSurvivorsAreReadyAndGreet kills a seed as early as the program does, which must not keep the others from becoming ready.
+func TestSurvivorsAreReadyAndGreet(t *testing.T) {
+	for _, grpc := range []bool{false, true} {
+		o := options{nodes: 5, kill: 2, grpc: grpc}
+		c, err := newCluster(o, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.stop()
+		if err := show(t.Context(), c, o, new(report)); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.greet(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for _, n := range c.alive() {
+			if err := n.gossip.CheckReady(); err != nil {
+				t.Errorf("gRPC %t: node %d: %v", grpc, n.id, err)
+			}
+			made, published := calls.For(n.gossip).MethodStats()[0].Made.Succeeded, events.For(n.gossip).Stats().Published
+			if made != 1 || published != 1 {
+				t.Errorf("gRPC %t: node %d has made %d calls and published %d events, want 1 and 1", grpc, n.id, made, published)
+			}
 		}
 	}
 }
