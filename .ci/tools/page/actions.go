@@ -21,10 +21,11 @@ type action = chromedp.Action[chromedp.Void]
 func see(expression string) action { return within(time.Minute, expression) }
 
 // within waits up to limit for a JavaScript expression to become true in the page. The expression may call
-// says(text) to search the page's text, and count(selector) to count elements.
+// says(text) to search the page's text, count(selector) to count elements, and cells(selector) for the text of a row.
 func within(limit time.Duration, expression string) action {
 	const look = `new Promise(done => {
 		const says = text => document.body.innerText.includes(text), count = selector => document.querySelectorAll(selector).length
+		const cells = selector => document.querySelector(selector)?.innerText.replace(/\s+/g, ' ').trim() ?? ''
 		const begin = performance.now(), look = () => {
 			const seen = !!(%s), time = performance.now() - begin
 			seen || time > %d ? done({seen, time}) : setTimeout(look, 50)
@@ -50,14 +51,19 @@ func fill(selector, text string) action { return chromedp.SendKeys(chromedp.CSS(
 
 // write writes an entry by posting directly to the page at link, bypassing the browser.
 func write(link, key, value string) action {
+	return post(link, url.Values{"key": {key}, "value": {value}, "ttl": {"1h"}})
+}
+
+// post posts a form directly to the page at link, bypassing the browser.
+func post(link string, form url.Values) action {
 	return chromedp.Func(func(context.Context, *chromedp.Target) error {
-		resp, err := http.PostForm(link, url.Values{"key": {key}, "value": {value}, "ttl": {"1h"}})
+		resp, err := http.PostForm(link, form)
 		if err != nil {
 			return err
 		}
 		defer resp.Body.Close()
 		if resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("write %q at %s: %s", key, link, resp.Status)
+			return fmt.Errorf("post %q to %s: %s", form, link, resp.Status)
 		}
 		return nil
 	})

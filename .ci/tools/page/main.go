@@ -2,8 +2,8 @@
 // example prints, and then writes entries, partitions the cluster and kills a node. It fails if the page does not
 // reflect those events, logs an error to the console, contacts another host, or has an accessibility violation
 // according to axe-core, which it downloads with npm. It then tests editing, searching and scrolling on a small cluster,
-// metadata, calls and topics that contain markup, and finally gossipd's page at a non-loopback address and behind a reverse
-// proxy. Screenshots are saved in .ci/out/page.
+// faults in clusters of other sizes, metadata, calls and topics that contain markup, and finally gossipd's page at a
+// non-loopback address and behind a reverse proxy. Screenshots are saved in .ci/out/page.
 //
 //	go -C .ci/tools run ./page
 //	go -C .ci/tools run ./page -picture ../../docs/page.png	# also updates the README's screenshot
@@ -13,6 +13,7 @@ package main
 import (
 	"bufio"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -64,7 +65,7 @@ func run(ctx context.Context, nodes int, picture string, chat bool) error {
 			return fmt.Errorf("build %s: %w", program, err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, 15*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Minute)
 	defer cancel()
 	axe, err := fetchAxe(ctx, dir)
 	if err != nil {
@@ -83,13 +84,7 @@ func run(ctx context.Context, nodes int, picture string, chat bool) error {
 	if err := check(ctx, link, cluster, nodes, picture, axe); err != nil {
 		return err
 	}
-	if err := checkUse(ctx, dir, axe); err != nil {
-		return err
-	}
-	if err := checkService(ctx, dir, axe); err != nil {
-		return err
-	}
-	return checkRemote(ctx, dir, axe)
+	return errors.Join(checkUse(ctx, dir, axe), checkSizes(ctx, dir, axe), checkService(ctx, dir, axe), checkRemote(ctx, dir, axe))
 }
 
 // start starts a program that runs a cluster, and returns the URL that it prints.

@@ -40,10 +40,11 @@ func checkService(ctx context.Context, dir, axe string) error {
 		see(`[...document.querySelectorAll('#network th a')].every(a => a.getClientRects().length == 1)`), // names do not wrap
 		see(has("calls", method)+` && `+has("counters", "None.")+inert),
 		see(has("topics", "cache/flush")+` && count('#topics tbody tr') == 2 && `+has("infos", `alert("topic")`)+inert),
+		soon(membersFit),
 		choose("long"),
 		see(has("meta", "xthe end")+` && document.documentElement.scrollWidth <= innerWidth`),
 		choose("binary"),
-		see(has("meta", "|...........<img>|")+inert),
+		see(has("meta", "|...........<img>|")+inert+` && `+membersFit),
 
 		chromedp.Evaluate[chromedp.Void](`fetch('break', {method: 'POST'})`),
 		see(has("network", `<script>alert("update")</script>`)+inert),

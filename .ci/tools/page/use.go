@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,7 +25,6 @@ func checkUse(ctx context.Context, dir, axe string) error {
 	// The page is that of node 2, which outlives node 1.
 	link = strings.TrimSuffix(link, "1/") + "2/"
 	killCluster := chromedp.Func(func(context.Context, *chromedp.Target) error { kill(cluster); return nil })
-	desktop, phone := chromedp.EmulateViewport(1280, 700), chromedp.EmulateViewport(360, 700)
 	const healthy = `says('The cluster is connected') && count('#network tr.alive') == 5`
 
 	var keys []action
@@ -35,14 +35,24 @@ func checkUse(ctx context.Context, dir, axe string) error {
 		return err
 	}
 
-	var errs []error
-	for _, c := range []struct {
-		name  string
-		steps []action
-	}{
-		{"text as written", []action{
-			write(link, "a-text", "👩\u200d💻 10\u00a0kg می\u200cخواهم"), desktop, chromedp.Navigate(link + "?key=a-text"),
-			soon(`['#info pre', '[id="info-a-text"] td'].every(s => document.querySelector(s).textContent == '👩\u200d💻 10\u00a0kg می\u200cخواهم')`),
+	return runCases(ctx, slices.Concat(textCases(link), draftCases(link), []useCase{
+		{"events, calls, topics and zones", []action{
+			desktop, chromedp.Navigate(link), see(healthy),
+			soon(`count('#bands path') == 3 && cells('#member-2').includes('south') && cells('#events tbody tr').includes('joined')`),
+			soon(`cells('#calls tbody tr').startsWith('hello made 1 0') && cells('#topics tbody tr').startsWith('greetings 1 3 ')`),
+			click("button[value='0 Publish an event']"), soon(`says('Events published on this node: 2.')`),
+			click("button[value='0 Call all nodes']"), soon(`cells('#calls tbody tr').startsWith('hello made 6 0')`),
+			soon(`[...document.querySelectorAll('nav a[href^="#"]')].every(a => document.querySelector(a.hash + ' h2').innerText.startsWith(a.innerText))`),
+			soon(membersFit), phone, soon(membersFit), shoot("greetings", axe),
+		}},
+		{"the root leads to the first page", []action{
+			chromedp.Navigate(strings.TrimSuffix(link, "2/")), soon(`location.pathname == '/1/' && says('Node 1')`),
+		}},
+		{"close an entry", []action{
+			desktop, chromedp.Navigate(link + "?q=item"), click(row("item:090") + " a"), soon(inView("#info h3")),
+			script(`window.scrolled = document.querySelector('#infos .scroll').scrollTop`), click(`#info > p > a`),
+			soon(`!count('#info') && scrolled > 0 && document.querySelector('#infos .scroll').scrollTop == scrolled &&
+				document.activeElement.innerText == 'item:090' && ` + inView(row("item:090"))),
 		}},
 		{"edit and delete a key with a line break", editOddKey(link, "a\nb")},
 		{"edit and delete a key with other control characters", editOddKey(link, "a\r\x00b")},
@@ -50,9 +60,9 @@ func checkUse(ctx context.Context, dir, axe string) error {
 		{"route on a phone", append(routeInView(link, phone), shoot("route-of-entry", axe))},
 		{"next page", []action{
 			desktop, chromedp.Navigate(link + "?q=item"), script(`document.querySelector('#infos .scroll').scrollTop = 1e6`),
-			click(`#infos a[href*="after="]`), soon(inView(`[id="info-item:100"]`)),
+			click(`#infos a[href*="after="]`), soon(inView(row("item:100"))),
 			script(`document.querySelector('#infos .scroll').scrollTop = 1e6`),
-			click(`#infos a[href*="after=item%3A199"]`), soon(inView(`[id="info-item:200"]`)),
+			click(`#infos a[href*="after=item%3A199"]`), soon(inView(row("item:200"))),
 		}},
 		{"search through a refresh", []action{
 			// The refresh arrives after the box has lost the focus, and before the search has begun.
@@ -74,7 +84,10 @@ func checkUse(ctx context.Context, dir, axe string) error {
 			fill("#write input[name=ttl]", strings.Repeat("W", 60)), click("#write button"),
 			soon(`says('the TTL must be') && trouble.scrollWidth <= trouble.clientWidth && ` + inView("#trouble")),
 			soon(`[...document.querySelectorAll('button, summary, nav a')].filter(e => e.checkVisibility()).every(e => e.offsetHeight >= 44)`),
-			shoot("error", axe),
+			soon(inView("#write input[name=key]") + " && " + inView("#write input[name=ttl]")),
+			shoot("error", axe), phone,
+			click("#dismiss"), soon(`!says('the TTL must be') && !dismiss.checkVisibility()`),
+			click("#write button"), soon(`says('the TTL must be')`), fill("#q", "item"), soon(`!says('the TTL must be')`),
 		}},
 		{"one verdict in a partition", []action{
 			desktop, chromedp.Navigate(link), see(healthy), click("#act button:nth-child(1)"),
@@ -89,11 +102,40 @@ func checkUse(ctx context.Context, dir, axe string) error {
 			see(`!count('#member-1') && count("button[value='1 Restart']") && says('The cluster is connected')`),
 			shoot("forgotten", axe), desktop, click("button[value='1 Restart']"), see(healthy),
 		}},
+		{"kill the page's own node", []action{
+			desktop, chromedp.Navigate(link), see(healthy), click("button[value='2 Kill']"),
+			soon(`cells('#member-2').includes('stopped') && live.innerText == 'Stopped' && getComputedStyle(network).filter != 'none'`),
+			shoot("stopped", axe), desktop, click("button[value='2 Restart']"),
+			see(healthy + ` && live.innerText == 'Live' && getComputedStyle(network).filter == 'none'`),
+		}},
+		{"hidden tab", []action{
+			chromedp.Navigate(link), see(`document.title.startsWith('✓')`), setHidden(true), soon(`document.title == 'node 2: gossip'`),
+			setHidden(false), soon(`document.title.startsWith('✓')`),
+		}},
 		{"stale data", []action{
 			desktop, chromedp.Navigate(link), script(`scrollTo(0, 1e6)`), killCluster,
 			see(`says('This node has not responded since')`), soon(`scrollY > innerHeight && ` + inView("#lost")),
+			soon(`document.title == '? node 2: gossip'`),
 		}},
-	} {
+	}))
+}
+
+// The screens on which the cases run.
+var desktop, phone = chromedp.EmulateViewport(1280, 700), chromedp.EmulateViewport(360, 700)
+
+// membersFit is true if the member table needs no horizontal scrolling.
+const membersFit = `(e => e.scrollWidth <= e.clientWidth)(document.querySelector('#network .scroll'))`
+
+// A useCase is a sequence of steps that does not depend on the other cases.
+type useCase struct {
+	name  string
+	steps []action
+}
+
+// runCases runs all cases, and returns the errors of those that fail.
+func runCases(ctx context.Context, cases []useCase) error {
+	var errs []error
+	for _, c := range cases {
 		fmt.Println("---", c.name)
 		ctx, cancel := context.WithTimeout(ctx, 90*time.Second) // a click waits for its element indefinitely
 		if err := chromedp.Do(ctx, c.steps...); err != nil {
@@ -102,6 +144,15 @@ func checkUse(ctx context.Context, dir, axe string) error {
 		cancel()
 	}
 	return errors.Join(errs...)
+}
+
+// row returns the selector of an entry's row in the list.
+func row(key string) string { return `#infos tr[data-key="` + url.QueryEscape(key) + `"]` }
+
+// setHidden tells the page that its tab has moved to the background or the foreground. A headless browser shows all tabs.
+func setHidden(hidden bool) action {
+	return script(fmt.Sprintf(`Object.defineProperty(document, 'hidden', {value: %t, configurable: true})
+		document.dispatchEvent(new Event('visibilitychange'))`, hidden))
 }
 
 // editOddKey edits and then deletes a key that a form field cannot hold.
