@@ -17,8 +17,8 @@ import (
 
 // servePage serves every node's live page on a loopback port until ctx is canceled.
 func (c *cluster) servePage(ctx context.Context) error {
-	if err := c.greet(ctx); err != nil {
-		return err
+	if err := c.greet(ctx); err != nil { // A large cluster may be short of CPU, which the page helps to see.
+		fmt.Fprintln(c.progress, "\nsome greetings failed:", err)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
