@@ -59,7 +59,7 @@ func fetchAxe(ctx context.Context, dir string) (string, error) {
 func audit(script string) action {
 	const run = `(async () => {
 		const found = (await axe.run({resultTypes: ['violations']})).violations
-		if (typeof visit == 'function') visit() // only the status page refreshes
+		if (typeof refresh == 'function') { infosDue = 0; refresh() } // only the status page refreshes; visit would close its error
 		return found.flatMap(v => v.nodes.map(n => v.id + ': ' + n.target.join(' ') + ': ' + n.failureSummary.replace(/\s+/g, ' ')))
 	})()`
 	return chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
