@@ -19,7 +19,7 @@ type diagram struct {
 	// one SVG path per CSS class.
 	Many  bool
 	Route []line // the links over which the entry that the user selected was delivered
-	// Gaps is true if Route lacks some of those links.
+	// Gaps is true if some of those links are missing from Route.
 	Gaps  bool
 	Parts int
 	About string // description for screen readers

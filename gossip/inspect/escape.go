@@ -89,7 +89,7 @@ func isSpelling(cluster string, next rune) bool {
 	return true
 }
 
-// isPictograph reports whether r has the property Extended_Pictographic, which package unicode lacks. Only such a
+// isPictograph reports whether r has the property Extended_Pictographic, which is not in package unicode. Only such a
 // character forms one cluster with a joiner and an emoji.
 func isPictograph(r rune) bool {
 	joined := string([]rune{r, joiner, '❤'})

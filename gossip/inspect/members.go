@@ -192,7 +192,7 @@ func (h *handler) meta(m *member, limit int) value {
 	return h.value(gossip.MakeNodeIDKey(m.ID), m.meta, min(limit, gossip.MaxMeta))
 }
 
-// view returns the members.View of Options.History or of the grapevine.Node, or nil if there is none.
+// view returns the members.View of Options.History or of the grapevine.Node, or nil if neither has one.
 func (h *handler) view() *members.View { return cmp.Or(h.opts.History.members(), nodeview.Of(h.g)) }
 
 // missing returns the failed members that are absent from the given list because their descriptors are gone. It
