@@ -90,7 +90,7 @@ func (c *cluster) assemble(n *node, t transport.Transport) (err error) {
 		})
 	}
 	if err == nil {
-		err = errors.Join(n.followMembers(), n.serveGreetings())
+		err = n.serveGreetings()
 	}
 	if err != nil {
 		return fmt.Errorf("node %d: %w", n.id, err)

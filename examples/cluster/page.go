@@ -17,6 +17,11 @@ import (
 
 // servePage serves every node's live page on a loopback port until ctx is canceled.
 func (c *cluster) servePage(ctx context.Context) error {
+	for _, n := range c.alive() { // This begins only now, so that it does not slow down what the program measures.
+		if err := n.followMembers(); err != nil {
+			return err
+		}
+	}
 	if err := c.greet(ctx); err != nil { // A large cluster may be short of CPU, which the page helps to see.
 		fmt.Fprintln(c.progress, "\nsome greetings failed:", err)
 	}
@@ -118,7 +123,7 @@ func (c *cluster) restart(_ context.Context, id gossip.NodeID) error {
 			return err
 		}
 		n.start()
-		return nil
+		return n.followMembers()
 	})
 }
 
