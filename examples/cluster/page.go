@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strconv"
 	"sync"
 
@@ -15,6 +16,14 @@ import (
 
 // servePage serves every node's live page on a loopback port until ctx is canceled.
 func (c *cluster) servePage(ctx context.Context) error {
+	for _, n := range c.alive() { // This begins only now, so that it does not slow down what the program measures.
+		if err := n.followMembers(); err != nil {
+			return err
+		}
+	}
+	if err := c.greet(ctx); err != nil { // A large cluster may be short of CPU, which the page helps to see.
+		fmt.Fprintln(c.progress, "\nsome greetings failed:", err)
+	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -30,22 +39,36 @@ func (c *cluster) servePage(ctx context.Context) error {
 	return nil
 }
 
-// pages returns a handler that serves the page of node 1 at /1/, that of node 2 at /2/, and so on.
+// pages returns a handler that serves the page of node 1 at /1/, that of node 2 at /2/, and so on. It redirects / to the
+// first page.
 func (c *cluster) pages() http.Handler {
 	everyone := func(*http.Request) bool { return true } // Only this machine can reach the listener.
 	options := &inspect.Options{Private: true, Allow: everyone, Nodes: c.gossips, Actions: c.buttons(),
 		PageOf: func(id gossip.NodeID) string { return fmt.Sprintf("../%d/", id) }}
 	mux := http.NewServeMux()
+	mux.Handle("/{$}", http.RedirectHandler("/1/", http.StatusFound))
 	mux.HandleFunc("/{node}/", func(w http.ResponseWriter, r *http.Request) {
-		all := c.gossips() // Look the node up on each request, because a restart replaces its Gossip.
-		i, err := strconv.Atoi(r.PathValue("node"))
-		if err != nil || i < 1 || i > len(all) {
-			http.NotFound(w, r)
-			return
-		}
-		inspect.Handler(all[i-1], options).ServeHTTP(w, r)
+		id, _ := strconv.ParseUint(r.PathValue("node"), 10, 64) // No node has the ID 0.
+		page := http.NotFoundHandler()
+		// Look the node up on each request, because a restart replaces its Gossip.
+		c.with(gossip.NodeID(id), func(n *node) error {
+			page = n.page(*options)
+			return nil
+		})
+		page.ServeHTTP(w, r)
 	})
 	return mux
+}
+
+// page returns the page of n, with the node's own events and buttons added to options.
+func (n *node) page(options inspect.Options) http.Handler {
+	g := n.gossip
+	options.History = n.history
+	options.Actions = slices.Concat(options.Actions, []inspect.Action{
+		{Name: "Publish an event", Do: func(ctx context.Context, _ gossip.NodeID) error { return publishGreeting(ctx, g) }},
+		{Name: "Call all nodes", Do: func(ctx context.Context, _ gossip.NodeID) error { return callAll(ctx, g) }},
+	})
+	return inspect.Handler(g, &options)
 }
 
 func (c *cluster) gossips() []*gossip.Gossip {
@@ -88,8 +111,8 @@ func (c *cluster) restart(_ context.Context, id gossip.NodeID) error {
 		if err := c.assemble(n, t); err != nil {
 			return err
 		}
-		n.stop, n.dead = n.gossip.Start(context.Background()), false
-		return nil
+		n.start()
+		return n.followMembers()
 	})
 }
 
