@@ -219,7 +219,7 @@ func TestRouteNotesItsGaps(t *testing.T) {
 		add(t, nodes[0], "k", "v")
 		pass(time.Second)
 		const note = "Parts of the route are unknown"
-		h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
+		h := inspect.Handler(nodes[0], &inspect.Options{Private: true, Nodes: func() []*gossip.Gossip { return nodes }})
 		wantCounts(t, h, "/?key=k", map[string]int{note: 0, `class="route hop`: 11})
 		firstHops := strings.Count(read(t, h, "/?key=k"), `class="route hop1"`)
 
@@ -233,7 +233,7 @@ func TestRouteNotesItsGaps(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := strings.Contains(read(t, inspect.Handler(g, nil), "/?key=k"), note); got != (e.Info.Hops > 1) {
+			if got := strings.Contains(read(t, inspect.Handler(g, private), "/?key=k"), note); got != (e.Info.Hops > 1) {
 				t.Errorf("an entry that crossed %d links, now closed, has the note: %t", e.Info.Hops, got)
 			}
 		}
@@ -243,7 +243,7 @@ func TestRouteNotesItsGaps(t *testing.T) {
 func TestRouteOfFewNodes(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, stops := startAll(t, net, 2)
-		h := inspect.Handler(nodes[0], &inspect.Options{Nodes: func() []*gossip.Gossip { return nodes }})
+		h := inspect.Handler(nodes[0], &inspect.Options{Private: true, Nodes: func() []*gossip.Gossip { return nodes }})
 		add(t, nodes[0], "shared", "v")
 		pass(time.Second)
 		wantCounts(t, h, "/?key=shared", map[string]int{": both nodes have it, within 1.0 ms, in at most 1 hop.": 2})

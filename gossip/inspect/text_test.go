@@ -77,7 +77,7 @@ func TestLongTextsAreCutBetweenCharacters(t *testing.T) {
 			add(t, g, text, text)
 		}
 		pass(time.Second)
-		list := strings.ReplaceAll(read(t, inspect.Handler(g, nil), "/?q="+url.QueryEscape(family)), family, "")
+		list := strings.ReplaceAll(read(t, inspect.Handler(g, private), "/?q="+url.QueryEscape(family)), family, "")
 		if strings.ContainsAny(list, family) || strings.Contains(list, `\u200d`) {
 			t.Error("the list shows a part of an emoji")
 		}
