@@ -3,6 +3,7 @@ package core_test
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -264,6 +265,61 @@ func TestOnlyExcessOfStoredDeletionsExtendsBudget(t *testing.T) {
 		}
 		if got != tt.want {
 			t.Errorf("after %d stored deletions and a new one, the node holds %d, want %d", tt.stored, got, tt.want)
+		}
+	}
+}
+
+// Under the default limits, a node evicts tombstones as they age. It must have evicted them again by the end of its first step,
+// however many they are, because a peer may send a versioned write of the key in the next one.
+func TestForgottenTombstonesAreGoneAfterTheStart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: fills the default budget for tombstones")
+	}
+	w := newWorld(1, func(cfg *core.Config) { cfg.Limits.Infos, cfg.Limits.Spare = 1<<20, 0 })
+	cfg := &w.nodes[1].cfg
+	retained := cfg.Limits.Retained()
+	for i := range int64(retained) + 1 {
+		body := wire.Body{Stamp: wire.Stamp{Wall: epoch - 48*hour + i}, State: wire.Tombstone}.With(fmt.Sprint("gone:", i), "")
+		cfg.Stored = append(cfg.Stored, (&core.Record{From: core.FromBase, Born: i - 48*hour}).WithBody(body))
+	}
+
+	c := core.New(*cfg)
+	c.Step(core.Now{Mono: 1, Wall: epoch}, core.Input{Kind: core.InStart})
+	if got := len(slices.Collect(c.DeadRecords())); got != retained {
+		t.Errorf("after its first step, the node holds %d tombstones, want %d", got, retained)
+	}
+}
+
+// Two processes of a node share their store for a while. The records of the other process follow the same rule as those
+// that a node starts with.
+func TestOverdueRecordOfAnotherProcess(t *testing.T) {
+	const version = epoch - 2*hour
+	for _, tt := range []struct {
+		name      string
+		deletedAt int64
+		want      string
+	}{
+		{name: "overdue", deletedAt: epoch - hour, want: "file"},
+		{name: "still needed", deletedAt: epoch - second},
+	} {
+		for _, isWrittenFirst := range []bool{true, false} {
+			w := newWorld(1, func(*core.Config) {})
+			w.start(1)
+			w.run(second)
+			load := core.Command{Op: core.OpAdd, Key: "k", Value: "file", Stamp: wire.Stamp{Wall: version}}
+			if isWrittenFirst {
+				w.command(1, load)
+			}
+
+			body := wire.Body{Stamp: wire.Stamp{Wall: tt.deletedAt}, State: wire.Tombstone, TTL: 30 * second, Keep: 30 * second}
+			bounded := (&core.Record{From: core.FromBase, Born: w.now}).WithBody(body.With("k", ""))
+			w.do(1, core.Input{Kind: core.InStored, Stored: []*core.Record{bounded}})
+			if !isWrittenFirst {
+				w.command(1, load)
+			}
+			if got := valueOf(w.nodes[1].core.Record("k")); got != tt.want {
+				t.Errorf("%s, written first: %v: the node has %q, want %q", tt.name, isWrittenFirst, got, tt.want)
+			}
 		}
 	}
 }
