@@ -220,7 +220,7 @@ func (l *loop) initEntries() {
 		Shares:     &g.owned.shares,
 		HasLeft:    &g.commands.left,
 		Correction: &g.stamps.correction,
-	})
+	}, g.cfg.Timers.MaxSkew)
 
 	l.upkeep = upkeep{
 		loopEnv:       l.loopEnv,

@@ -87,9 +87,12 @@ func (c *Counter) Err() error { return hook.Of(c.g).Tallies.Refusal(c.own.Key())
 //
 // If another node is cut off during the deletion, the additions that it makes afterward are kept, provided that it
 // is still running when the partition heals. It may lose the earliest of them if it has published its share more
-// than 30 times, or those of up to a minute if a node has restarted with the tombstone. The deleted count can come back if its
-// tombstones are evicted (see [gossip.Limits.Tombstones]), if a share is younger than the difference between the two
-// nodes' clocks, or if that difference exceeds a minute.
+// than 30 times. If a node has restarted with the tombstone, it may lose those of up to twice [gossip.Timers.MaxSkew], and
+// if a node was suspended with the tombstone, those of up to a minute.
+//
+// The deleted count can come back if its tombstones are evicted (see [gossip.Limits.Tombstones]), or if a share is younger
+// than the difference between the two nodes' clocks. Nodes correct that difference while they are connected. If an uncorrected
+// difference exceeds a minute, or MaxSkew after a restart with the tombstone, the last additions before the deletion can come back.
 //
 // Delete blocks until this node has accepted the deletions, and returns the errors of [gossip.Gossip.Delete]. After an
 // error, some shares may remain, and it is safe to call Delete again.

@@ -3,6 +3,8 @@ package counter_test
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -228,6 +230,106 @@ func TestDeletionWithSkewedClocks(t *testing.T) {
 			c.Heal()
 			s.RunFor(10 * time.Second)
 			wantNow(s, c, 1)
+		})
+	}
+}
+
+// A missedDeletion is a history in which host 0 keeps adding while it is cut off, and host 1 deletes the counter.
+type missedDeletion struct {
+	downtime time.Duration // of host 1, from the deletion on, or 0 if the host keeps running
+	skew     time.Duration // of the clock of host 1
+	isLate   bool          // the skew begins during the partition, so that no node corrects it
+	maxLoss  time.Duration // the additions of this long after the deletion may be lost
+}
+
+// Each addition is a different bit, so the final value shows which additions have survived, and whether one was counted twice.
+func (m missedDeletion) run(s *gossiptest.Sim) {
+	c := newCluster(s, 2, persisted)
+	skew := func(applies bool) {
+		if applies && m.skew != 0 {
+			s.Faults(fault.Fault{Kind: fault.Clock, At: s.Now(), For: 2 * time.Hour, Nodes: []int{1}, Amount: m.skew.Seconds()})
+		}
+	}
+	skew(!m.isLate)
+	s.RunFor(10 * time.Second)
+
+	const ms = time.Millisecond
+	deletedAt, bit := s.Now()+40*time.Second, uint64(1)
+	var required, optional uint64
+	events := map[time.Duration]func(){ // by their time, relative to the deletion
+		-2000 * ms: func() { c.Partition(0) },
+		-1000 * ms: func() { skew(m.isLate) },
+		0: func() {
+			if err := c.App(1).hits.Delete(s.Context()); err != nil {
+				s.Fatal(err)
+			}
+			if err := c.App(1).WaitStored(s.Context()); err != nil {
+				s.Fatal(err)
+			}
+			if m.downtime != 0 {
+				c.Crash(1)
+			}
+		},
+	}
+	if m.downtime != 0 {
+		events[m.downtime] = func() { c.Start(1) }
+	}
+	for _, at := range []time.Duration{-39_950, -20_050, -3050, -1550, -650, -350, -50, 250, 550, 850, 1150, 3050, 20_050, 60_050} {
+		at *= ms
+		events[at] = func() {
+			c.App(0).hits.Add(bit)
+			switch {
+			case at > m.maxLoss:
+				required |= bit
+			case at > 0:
+				optional |= bit
+			}
+			bit <<= 2
+		}
+	}
+	for _, at := range slices.Sorted(maps.Keys(events)) {
+		s.RunFor(deletedAt + at - s.Now())
+		events[at]()
+	}
+
+	s.RunFor(10 * time.Second)
+	c.Heal()
+	s.RunFor(30 * time.Second)
+	got := c.App(0).hits.Value()
+	wantNow(s, c, got)
+	if got&^optional != required {
+		s.Errorf("back after the deletion, or counted twice: %b; lost: %b", got&^optional&^required, required&^got)
+	}
+}
+
+func TestAdditionsAfterAMissedDeletion(t *testing.T) {
+	const maxSkew = 500 * time.Millisecond // the default of Timers.MaxSkew
+	downtimes := []time.Duration{100 * time.Millisecond, 400 * time.Millisecond, 5 * time.Second, 50 * time.Second, 70 * time.Second}
+	corrected := []time.Duration{0, -200 * time.Millisecond, 200 * time.Millisecond, -30 * time.Second, 30 * time.Second}
+	if testing.Short() {
+		downtimes, corrected = []time.Duration{400 * time.Millisecond, 50 * time.Second}, []time.Duration{-30 * time.Second}
+	}
+
+	var cases []missedDeletion
+	for _, downtime := range downtimes {
+		for _, skew := range corrected {
+			remaining := max(skew, 0)
+			if skew.Abs() > maxSkew/2 {
+				remaining = 0
+			}
+			cases = append(cases, missedDeletion{downtime: downtime, skew: skew, maxLoss: min(downtime, maxSkew+remaining)})
+		}
+		for _, skew := range []time.Duration{-maxSkew, maxSkew} {
+			cases = append(cases, missedDeletion{downtime: downtime, skew: skew, isLate: true, maxLoss: min(downtime, maxSkew+skew)})
+		}
+	}
+	// Without a restart, the clocks may differ by much more.
+	for _, skew := range []time.Duration{-30 * time.Second, 30 * time.Second} {
+		cases = append(cases, missedDeletion{skew: skew, isLate: true})
+	}
+	for _, m := range cases {
+		t.Run(fmt.Sprintf("downtime=%v skew=%v late=%v", m.downtime, m.skew, m.isLate), func(t *testing.T) {
+			gossiptest.RunSeeds(t, 1, m.run)
 		})
 	}
 }

@@ -16,7 +16,8 @@ import (
 // replaces, which loses against any deletion made since the entry was created, on nodes of every release. When the
 // deletion reaches the writer, the writer looks up what it has added since, and publishes that as a new entry.
 
-// plausibleSkew is the largest difference between a tombstone's age and its timestamp that is attributed to the clocks.
+// plausibleSkew is the largest difference between the age and the timestamp of a tombstone that is attributed to the clocks, if the
+// tombstone does not say that it has been republished. A larger one means that a node was suspended, or has not set the flag.
 const plausibleSkew = time.Minute
 
 // continueVersion turns c into a versioned write that is one nanosecond newer than the live record old.
@@ -47,22 +48,37 @@ func (w *Writer) NoteChange(rec *core.Record) {
 		return
 	}
 
-	// Born does not depend on the clock of the deleting node. It is late by the time that the tombstone has spent in
-	// transit, so an addition that the deleting node had seen never comes back.
 	h := v.(*history)
-	now := w.cfg.Jobs.Now()
-	deletedAt := rec.Born
-	// A tombstone does not age while its node is down (rule G3). Only the wall clock then tells when it was made.
-	if at := now.Mono - (now.Wall + w.cfg.Correction.Load() - rec.EndedAt()); at < deletedAt-int64(plausibleSkew) {
-		deletedAt = at
-	}
-	n := h.addedAfter(deletedAt)
+	now := w.correctedNow()
+	n := h.addedAfter(w.deletedAt(rec, now))
 	if n == 0 || liveCount(w.cfg.Records.Get(key), now.Mono) != h.last().count {
 		return
 	}
 
 	w.cfg.Records.Remove(key) // first, or a reader could count the additions twice
 	all.addAgain(strings.Clone(key), n, h.ttl)
+}
+
+// correctedNow returns the current time, with the wall time on which the cluster has agreed (rule E4).
+func (w *Writer) correctedNow() core.Now {
+	now := w.cfg.Jobs.Now()
+	now.Wall += w.cfg.Correction.Load()
+	return now
+}
+
+// deletedAt returns the latest time at which the tombstone rec can have been made. An earlier time would bring deleted additions back.
+//
+// The age of rec gives such a time whatever the clocks show, but it is late by as long as rec has been in transit, or on the disk of a
+// node that was down (rule G3). The timestamp does not depend on either, but is wrong by the difference between two clocks.
+func (w *Writer) deletedAt(rec *core.Record, now core.Now) core.Now {
+	age, stampAge := now.Mono-rec.Born, now.Wall-rec.EndedAt()
+	switch {
+	case rec.IsAdopted():
+		age = max(age, stampAge-int64(w.maxSkew))
+	case stampAge-age > int64(max(plausibleSkew, w.maxSkew)):
+		age = stampAge - int64(w.maxSkew)
+	}
+	return core.Now{Mono: now.Mono - age, Wall: now.Wall - age}
 }
 
 // addAgain adds n under key, unless this node has queued a deletion of its own, which removes n too.

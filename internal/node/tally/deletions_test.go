@@ -96,12 +96,40 @@ func TestDeletionAfterLastWriteRemovesAll(t *testing.T) {
 	})
 }
 
+// The deletion is made an hour after the last addition, while the writer's machine is suspended. Its age is then greater than that
+// of the additions on the writer's monotonic clock.
+func TestDeletionDuringSuspensionRemovesAll(t *testing.T) {
+	withNode(t, func(t *testing.T, n *fakeNode) {
+		addAcrossDeletion(n)
+		deletion := n.tombstone("a@1")
+		body := deletion.Body()
+		body.Stamp.Wall += int64(time.Hour)
+		deletion = deletion.WithBody(body)
+		deletion.Born -= int64(time.Hour)
+		n.writer.cfg.Correction.Store(int64(2 * time.Hour)) // only the wall clock has advanced
+
+		n.store(deletion)
+		n.wantCount("a@1", 0)
+	})
+}
+
+// The tombstone has not aged for an hour, but has no flag that says so, as when its node was suspended.
+func TestUnflaggedTombstoneThatHasNotAged(t *testing.T) {
+	withNode(t, func(t *testing.T, n *fakeNode) {
+		deletion := addAcrossDeletion(n)
+		time.Sleep(time.Hour)
+		deletion.Born += int64(time.Hour)
+		n.store(deletion)
+		n.wantCount("a@1", 10)
+	})
+}
+
 // A history that has been thinned may lose additions, but must never bring a deleted one back.
 func TestLongHistoryNeverOverestimates(t *testing.T) {
 	withNode(t, func(t *testing.T, n *fakeNode) {
 		const writes = 10 * maxHistorySteps
 		for i := range uint64(writes) { // the count becomes i+1 at the time i+1
-			n.writer.noteWrite("a@1", i, i+1, 0, int64(i+1))
+			n.writer.noteWrite("a@1", i, i+1, 0, core.Now{Mono: int64(i + 1), Wall: int64(i + 1)})
 		}
 
 		v, _ := n.writer.histories.Load("a@1")
@@ -111,7 +139,7 @@ func TestLongHistoryNeverOverestimates(t *testing.T) {
 		}
 		for at := int64(1); at <= writes; at++ {
 			exact := uint64(writes - at)
-			if got := h.addedAfter(at); got > exact || got < exact/2 {
+			if got := h.addedAfter(core.Now{Mono: at, Wall: at}); got > exact || got < exact/2 {
 				t.Errorf("addedAfter(%d) = %d, want %d to %d", at, got, exact/2, exact)
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
 )
 
 // A history records when the count of an entry grew, so that the node can tell which additions followed a deletion.
@@ -13,10 +15,9 @@ type history struct {
 	ttl   time.Duration // of the last write
 }
 
-// A historyStep says that a deletion made at or after the monotonic time from, and before the next step, removes
-// count.
+// A historyStep says that a deletion made at or after the time from, and before the next step, removes count.
 type historyStep struct {
-	from  int64
+	from  core.Now // with the corrected wall time
 	count uint64
 }
 
@@ -26,10 +27,12 @@ const maxHistorySteps = 32
 // last returns the latest step, whose count is that of the entry.
 func (h *history) last() historyStep { return h.steps[len(h.steps)-1] }
 
-// addedAfter returns how much was added after the given monotonic time. The result may be too low, but is never too
-// high.
-func (h *history) addedAfter(at int64) uint64 {
-	next := slices.IndexFunc(h.steps, func(s historyStep) bool { return s.from > at })
+// addedAfter returns how much was added after the given time. The result may be too low, but is never too high.
+//
+// Both clocks must agree that a step is later. The monotonic clock stands still while the machine is suspended, so the steps before a
+// suspension look more recent than they are. The same holds for the wall clock after it has been set back.
+func (h *history) addedAfter(at core.Now) uint64 {
+	next := slices.IndexFunc(h.steps, func(s historyStep) bool { return s.from.Mono > at.Mono && s.from.Wall > at.Wall })
 	if next <= 0 {
 		return 0
 	}
@@ -54,8 +57,8 @@ func (h *history) thin() {
 	h.steps = slices.Delete(h.steps, best+1, best+2)
 }
 
-// noteWrite records that the node has raised the count under key from base to total, at the monotonic time now.
-func (w *Writer) noteWrite(key string, base, total uint64, ttl time.Duration, now int64) {
+// noteWrite records that the node has raised the count under key from base to total, at the time now.
+func (w *Writer) noteWrite(key string, base, total uint64, ttl time.Duration, now core.Now) {
 	if base == 0 {
 		w.histories.Delete(key)
 		return
@@ -64,7 +67,7 @@ func (w *Writer) noteWrite(key string, base, total uint64, ttl time.Duration, no
 	v, _ := w.histories.Load(key)
 	h, _ := v.(*history)
 	if h == nil || h.last().count != base { // the application may have overwritten the entry
-		h = &history{steps: []historyStep{{from: math.MinInt64, count: base}}}
+		h = &history{steps: []historyStep{{from: core.Now{Mono: math.MinInt64, Wall: math.MinInt64}, count: base}}}
 		w.histories.Store(key, h)
 	}
 

@@ -19,6 +19,7 @@ import (
 
 const (
 	slots      = 2
+	maxSkew    = 500 * time.Millisecond
 	retryAfter = time.Second // the wait after errRate
 )
 
@@ -79,7 +80,7 @@ func withNode(t *testing.T, f func(*testing.T, *fakeNode)) {
 			Shares:     shares,
 			HasLeft:    &n.hasLeft,
 			Correction: new(atomic.Int64),
-		})
+		}, maxSkew)
 		f(t, n)
 	})
 }

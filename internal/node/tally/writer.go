@@ -2,6 +2,7 @@ package tally
 
 import (
 	"sync"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 )
@@ -10,11 +11,14 @@ import (
 // when each live entry grew, because a deletion can arrive at any later time. Only the event loop may use it.
 type Writer struct {
 	cfg       WriterConfig
+	maxSkew   time.Duration
 	histories sync.Map // maps a key to its *history; unlike a built-in map, it shrinks
 }
 
-// NewWriter returns a Writer that has written nothing.
-func NewWriter(cfg WriterConfig) *Writer { return &Writer{cfg: cfg} }
+// NewWriter returns a Writer that has written nothing. The corrected clocks of two nodes may differ by up to maxSkew.
+func NewWriter(cfg WriterConfig, maxSkew time.Duration) *Writer {
+	return &Writer{cfg: cfg, maxSkew: maxSkew}
+}
 
 // Apply performs c, a write of s that comes from [Config.Submit] or [Shares.Final]. It modifies c so that c adds the pending
 // additions of s to the entry that the replica has now, or becomes a [core.OpSync] if there is nothing to add. It then calls
@@ -49,7 +53,7 @@ func (w *Writer) Apply(s *Share, c *core.Command, step func(core.Now) error) err
 	rec := w.cfg.Records.Get(s.key)
 	isWritten := taken != 0 && rec != nil && rec != old && rec.Value() == c.Value
 	if isWritten {
-		w.noteWrite(s.key, base, total, ttl, now.Mono)
+		w.noteWrite(s.key, base, total, ttl, w.correctedNow())
 	}
 
 	s.mu.Lock()
