@@ -36,9 +36,10 @@ func (c *Core) isOverdue(rec *Record) bool {
 }
 
 // yields reports whether stored, a record from disk, gives way to rec although rec may have an earlier timestamp. The values that
-// stored has replaced all end within its retention, so it rejects them however wrong the clock is.
+// stored has replaced all end within its retention, so it rejects them however wrong this node's clock is. Their ends are on the clocks
+// of their writers, which may have been ahead by Timers.MaxSkew.
 func (c *Core) yields(stored, rec *Record) bool {
-	return isVersioned(rec) && c.isOverdue(stored) && rec.EndedAt() > c.retentionEnd(stored)
+	return isVersioned(rec) && c.isOverdue(stored) && rec.EndedAt() > store.After(c.retentionEnd(stored), c.cfg.Timers.MaxSkew)
 }
 
 // dropOverdue removes k if its record is from disk and wins against rec, but yields to it. It returns k, or nil if k is nil or has

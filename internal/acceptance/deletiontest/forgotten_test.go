@@ -210,10 +210,11 @@ func TestOverdueRecordStillRemovesReplacedValue(t *testing.T) {
 		t.Run(fmt.Sprint("versioned=", isVersioned), func(t *testing.T) {
 			inWorld(t, nil, func(w *world) {
 				stale, deleter := w.pod("stale"), w.pod("deleter")
+				stale.skew = 200 * time.Millisecond // too little to be corrected, so the value seems to outlive the tombstone
 				w.start(stale, deleter)
 				opts := &gossip.WriteOptions{TTL: time.Hour}
 				if isVersioned {
-					opts.Version = time.Now()
+					opts.Version = time.Now().Add(stale.skew)
 				}
 				stale.write(revoked, opts)
 				w.stop(stale)
@@ -224,6 +225,57 @@ func TestOverdueRecordStillRemovesReplacedValue(t *testing.T) {
 				deleter.skew = 7 * day
 				w.start(deleter, stale)
 				w.wantDeleted(stale, deleter)
+			})
+		})
+	}
+}
+
+// A store does not say which tombstones the last run has evicted, only when the newest of them was made. The older ones that the
+// run still held must survive a restart with a lower limit on bytes.
+func TestLowerByteLimitKeepsStoredTombstones(t *testing.T) {
+	const tokens = 700
+	token := func(i int) string { return fmt.Sprintf("token:%02000d", i) }
+	for name, forget := range map[string]func(*pod){
+		"after evictions of other keys": func(p *pod) {
+			for i := range 3 * tokens {
+				key := fmt.Sprint("job:", i)
+				p.put(key)
+				p.delete(key)
+				time.Sleep(time.Millisecond)
+			}
+		},
+		"after a retention has ended": func(p *pod) {
+			p.write("lease", &gossip.WriteOptions{TTL: time.Minute})
+			p.write("lease", &gossip.WriteOptions{TTL: time.Second})
+			time.Sleep(2 * time.Minute)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, shortTTL, func(w *world) {
+				p, bytes := w.pod("a"), int64(64<<20)
+				p.configure = func(c *gossip.Config) {
+					c.Limits.Bytes, c.Limits.Key, c.Limits.Value, c.Limits.Tombstones = bytes, 2<<10, 32<<10, 3*tokens
+				}
+				w.start(p)
+				time.Sleep(time.Minute) // the deletions that follow a start are exposed
+				for i := range tokens {
+					p.put(token(i))
+					p.delete(token(i))
+				}
+				time.Sleep(time.Second)
+				forget(p)
+				time.Sleep(time.Minute)
+				p.put(valid)
+				w.stop(p)
+
+				bytes = 1 << 20
+				w.start(p)
+				for i := range tokens {
+					p.write(token(i), &gossip.WriteOptions{Version: time.Unix(1, 0)})
+					if p.has(token(i)) {
+						w.Fatalf("the deleted key %d has accepted a default value", i)
+					}
+				}
 			})
 		})
 	}
