@@ -5,7 +5,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// This file keeps a dead record from disk from deleting a versioned write that the cluster has rightly accepted (rule G15).
+// This file keeps a dead record from disk from deleting a versioned write that the cluster has rightly accepted (rule G16).
 //
 // Node A deletes an ephemeral entry, and node B stores the tombstone and stops. A minute later, A has collected the tombstone, so it
 // accepts a write of the key with yesterday's version. When B starts, its tombstone has not aged (rule G3), and has the later
