@@ -211,7 +211,10 @@ func invalidUTF8Field(desc *NodeDescriptor) (field, text string) {
 func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc = proto.Clone(desc).(*NodeDescriptor)
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
-	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps|wire.CapRollCalls)
+	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps|wire.CapRollCalls|wire.CapAbsences)
+	if g.cfg.Store == nil || g.cfg.keepsNone() {
+		desc.Capabilities |= uint64(wire.CapVolatile)
+	}
 	if g.excusesSeeds.Load() && (len(g.cfg.Resolvers) == 0 || endpoint.IsLocalOnly(g.addr.Network(), g.addr.String())) {
 		desc.Capabilities |= uint64(wire.CapStartsAlone) // it has no seeds, or they are on its own machine
 	}

@@ -73,6 +73,7 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 	cfg.Stored = l.store.Restore(last)
 	l.state.formerMembers = l.store.Entries.Missing()
 	cfg.Collected = last.Collected
+	cfg.StoredAbsences, cfg.FormerMembers = last.Absences, last.Members()
 	for _, m := range l.deferred {
 		if c, ok := m.body.(*command); ok && c.Op == core.OpResolvers {
 			l.resolvers.Replace(c.resolvers) // apply an early SetResolvers call before the core starts

@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
 )
 
 // persisted tells the core that incarnation n is durable.
@@ -15,6 +16,36 @@ func (l *loop) persisted(n uint64) {
 	l.state.incarnation = n
 	l.publishStatus()
 	l.step(core.Input{Kind: core.InPersisted, Incarnation: n})
+}
+
+// A storeFlush is a pending call that the Store completes when it has persisted the earlier changes.
+type storeFlush struct {
+	calls pendingCalls
+	n     uint64
+}
+
+func startFlush(calls pendingCalls, queue *commands, entries *persist.Entries) storeFlush {
+	f := storeFlush{calls, queue.next()}
+	calls[f.n] = &command{Command: core.Command{N: f.n, Op: core.OpSync}, until: untilWritten, reply: make(chan response, 1)}
+	if !entries.Await(f.n) {
+		f.Abandon()
+	}
+	return f
+}
+
+func (f storeFlush) IsDone() bool { return f.calls[f.n] == nil }
+func (f storeFlush) Abandon()     { delete(f.calls, f.n) }
+
+// flushForCore starts the flush that core.Outputs.Flush asks for, unless it is in progress, and tells the core once it is done.
+// The core takes steps at short intervals while it waits.
+func (l *loop) flushForCore() {
+	if l.flush == nil {
+		l.flush = new(startFlush(l.calls, &l.g.commands, &l.store.Entries))
+	}
+	if l.flush.IsDone() {
+		l.flush = nil
+		l.jobs.Post(func() { l.step(core.Input{Kind: core.InFlushed}) })
+	}
 }
 
 // awaitMissing starts to wait for the members of the previous run, once this node has caught up with the cluster or has

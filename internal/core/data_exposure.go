@@ -13,9 +13,11 @@ import (
 type exposure struct {
 	*env
 	suspicions *suspicions
+	witness    *witness
 
-	scanAt int64 // the earliest monotonic time of the next scan
-	marked int   // number of keys marked in the current batch of inputs
+	scanAt  int64 // the earliest monotonic time of the next scan
+	clearAt int64 // the earliest monotonic time of the next search for needless marks
+	marked  int   // number of keys marked, or checked for a needless mark, in the current batch of inputs
 }
 
 // changed notes a departure if ch adds a suspicion or ends a descriptor. The end of a descriptor counts even if this node has
@@ -50,6 +52,7 @@ func (x *exposure) mayMark(rec *Record) bool {
 func (x *exposure) due() {
 	if slices.ContainsFunc(x.suspicions.probes, func(p pendingProbe) bool { return p.at-x.now.Mono > x.store.Blind/2 }) {
 		x.store.NoteDeparture(x.now.Mono)
+		x.witness.doubt()
 	}
 	if x.store.HasDeparture() && x.now.Mono >= x.scanAt && !x.store.HasUnmarked() {
 		x.scanAt = x.now.Mono + x.cfg.Timers.Ping
@@ -60,15 +63,31 @@ func (x *exposure) due() {
 			x.out.Changes = append(x.out.Changes, Change{Kind: store.AddedDead, Record: rec}) // the driver persists the mark
 		}
 	}
+	x.clearNeedless()
+}
+
+// clearNeedless makes the deletions ordinary that no absent member needs any longer (rule G15).
+func (x *exposure) clearNeedless() {
+	if x.store.MayHaveNeedless() && x.now.Mono >= x.clearAt && !x.store.HasUnchecked() {
+		x.clearAt = x.now.Mono + x.store.Blind
+		x.store.FindNeedless()
+	}
+	if x.store.HasUnchecked() && x.marked < maxMarkedPerBatch {
+		x.store.ClearNeedless(x.now.Mono, maxMarkedPerBatch-x.marked)
+		x.store.Flush()
+		x.marked = maxMarkedPerBatch
+	}
 }
 
 // next returns the monotonic time at which exposure.due must run next.
 func (x *exposure) next() int64 {
 	switch {
-	case x.store.HasUnmarked():
+	case x.store.HasUnmarked(), x.store.HasUnchecked():
 		return x.now.Mono
 	case x.store.HasDeparture():
 		return x.scanAt
+	case x.store.MayHaveNeedless():
+		return x.clearAt
 	}
 	return never
 }

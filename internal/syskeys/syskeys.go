@@ -32,6 +32,10 @@ const (
 	// descriptor cannot overwrite a current one.
 	suspicionPrefix = "suspect:"
 
+	// Absences is the key under which a node persists its list of absent members. No entry has it. It has the form of a
+	// suspicion of the invalid node ID 0, so that every release treats it as reserved, and hides it from the application.
+	Absences = suspicionPrefix + "0:0"
+
 	// banPrefix starts the key "barred:<node>", which bans a node. Unlike the reserved keys, a ban is persisted
 	// and its tombstone is retained, because no node would write either again.
 	banPrefix = "barred:"

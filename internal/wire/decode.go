@@ -92,7 +92,7 @@ func count(b []byte, lim Limits) (counts, error) {
 		}
 		n[number]++
 		switch r.tag {
-		case frameAddr, frameHello, framePing, frameBye, frameCluster, frameCursor:
+		case frameAddr, frameHello, framePing, frameBye, frameCluster, frameCursor, frameAbsences:
 			if n[number] > 1 {
 				return n, malformed("field %d at byte %d occurs twice", number, r.from)
 			}
@@ -207,6 +207,9 @@ func (f *Frame) decodeField(r *reader, lim *Limits, keys *keySet) error {
 	case framePing:
 		f.Ping = new(Ping)
 		return decodePing(r.bytes(), f.Ping)
+	case frameAbsences:
+		f.Absences = new(Absences)
+		return decodeAbsences(r.bytes(), f.Absences, lim.Items)
 	case frameBye:
 		f.Bye = new(Bye)
 		return decodeBye(r.bytes(), f.Bye, lim.Items)

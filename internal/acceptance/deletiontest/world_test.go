@@ -2,12 +2,14 @@ package deletiontest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,6 +51,7 @@ type world struct {
 	seeds     []string // fixed seeds; by default, the resolver lists the running nodes, as the DNS name of a headless service does
 	waitReady bool
 	jobs      int // the number of keys that the queue has used
+	names     int // the number of pod names that replace has used
 }
 
 func inWorld(t *testing.T, configure func(*gossip.Config), body func(w *world)) {
@@ -278,6 +281,8 @@ func (b *logBuffer) find(part string) string {
 
 // A disk is like storage.Memory, but can be copied in one step while its node runs.
 type disk struct {
+	isReadOnly atomic.Bool // every Put fails; a copy does not inherit that
+
 	mu     sync.Mutex
 	values map[string][]byte
 }
@@ -293,6 +298,9 @@ func (d *disk) Get(_ context.Context, key string) ([]byte, error) {
 }
 
 func (d *disk) Put(_ context.Context, key string, value []byte) error {
+	if d.isReadOnly.Load() {
+		return errors.New("read-only file system")
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.values[key] = slices.Clone(value)

@@ -1,0 +1,273 @@
+package deletiontest
+
+import (
+	"fmt"
+	"math"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// settling is enough time for a member that has returned to end its absence, and for all nodes to clear their marks.
+const settling = 3 * time.Minute
+
+// turnOver begins n sessions on the given day, and deletes those of the day before.
+func (p *pod) turnOver(day, n int) {
+	p.w.Helper()
+	value, opts := make([]byte, 100), &gossip.WriteOptions{NoWait: true}
+	for i := day * n; i < (day+1)*n; i++ {
+		p.w.check(p.Put(p.w.Context(), session(i), value, opts))
+		if day > 0 {
+			p.w.check(p.Delete(p.w.Context(), session(i-n), opts))
+		}
+	}
+	p.w.check(p.Sync(p.w.Context()))
+}
+
+func session(i int) string { return fmt.Sprintf("session:%012d", i) }
+
+// restart stops and starts the pods one after another.
+func (w *world) restart(pods ...*pod) {
+	w.Helper()
+	for _, p := range pods {
+		w.stop(p)
+		w.check(p.try())
+	}
+}
+
+// replace puts a pod with a new name and no disk in the place of each of pods, one after another. It returns the new pods.
+func (w *world) replace(pods ...*pod) (next []*pod) {
+	w.Helper()
+	for _, p := range pods {
+		w.names++
+		q := w.diskless(fmt.Sprint("pod-", w.names))
+		w.check(q.try())
+		w.stop(p)
+		next = append(next, q)
+	}
+	return next
+}
+
+// wantTombstones fails unless each of the pods holds the ordinary budget, and besides that at most the given number of tombstones.
+func (w *world) wantTombstones(exposed int, pods ...*pod) {
+	w.Helper()
+	for _, p := range pods {
+		if s := p.Status(); s.Tombstones < s.TombstonesLimit || s.Tombstones > s.TombstonesLimit+exposed || s.Retention != math.MaxInt64 {
+			w.Errorf("%s holds %d tombstones and has a Retention of %v, want %d, up to %d exposed ones and no limit",
+				p.name, s.Tombstones, s.Retention, s.TombstonesLimit, exposed)
+		}
+	}
+}
+
+// All sessions are live during a deploy, and are deleted just after it. That would fill the room for exposed tombstones in nine days.
+func TestDeploysLeaveNoTombstones(t *testing.T) {
+	days := 30
+	if testing.Short() {
+		days = 3
+	}
+	rolling := func(w *world, _ int, p []*pod) { w.restart(p...) }
+	for _, tc := range []struct {
+		name     string
+		pods     int
+		hasDisks bool
+		deploy   func(w *world, day int, p []*pod)
+		exposed  int
+	}{
+		{"stable names with disks", 3, true, rolling, 0},
+		{"one node", 1, true, rolling, 0},
+		{"stable names without disks", 3, false, rolling, 0},
+		{"random names without disks", 3, false, func(w *world, _ int, p []*pod) { copy(p, w.replace(p...)) }, 0},
+		{"all nodes restart together", 3, true, func(w *world, _ int, p []*pod) {
+			w.crash(p...)
+			w.startTogether(time.Second, p...)
+		}, 0},
+		{"a node without a disk crashes and returns", 3, false, func(w *world, _ int, p []*pod) {
+			w.crash(p[1])
+			time.Sleep(time.Minute)
+			w.start(p[1])
+		}, 0},
+		{"a partition heals", 3, false, func(w *world, _ int, p []*pod) {
+			w.isolate(p[1])
+			time.Sleep(time.Minute)
+			w.net.Heal()
+		}, 0},
+		{"a disk is gone for good", 3, true, func(w *world, day int, p []*pod) {
+			if day == 0 {
+				gone := w.pod("gone")
+				w.start(gone)
+				w.stop(gone)
+				time.Sleep(time.Minute)
+			}
+			w.restart(p...)
+		}, 2 * budget}, // the sessions of the first day, and those that are written just after the departure
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inWorld(t, smallBudget, func(w *world) {
+				var pods []*pod
+				for _, name := range []string{"a", "b", "c"}[:tc.pods] {
+					if tc.hasDisks {
+						pods = append(pods, w.pod(name))
+					} else {
+						pods = append(pods, w.diskless(name))
+					}
+				}
+				w.start(pods...)
+				time.Sleep(time.Minute)
+				pods[0].turnOver(0, budget)
+				for day := range days {
+					time.Sleep(2 * time.Minute)
+					tc.deploy(w, day, pods)
+					pods[0].turnOver(day+1, budget)
+				}
+				time.Sleep(2 * settling)
+				w.wantTombstones(tc.exposed, pods...)
+			})
+		})
+	}
+}
+
+// Node c goes missing with a key, which is deleted only after the events of each case. Once c is back for good, its absence ends.
+func TestAbsenceLastsUntilReturn(t *testing.T) {
+	// cutOff starts c so that it is ready from its old disk, and reaches no other node.
+	cutOff := func(w *world, c *pod) {
+		w.isolate(c)
+		c.configure = func(c *gossip.Config) { c.Resolvers = nil }
+		w.start(c)
+		c.configure = nil
+		time.Sleep(settling)
+		c.wantServing(revoked)
+	}
+	for _, tc := range []struct {
+		name    string
+		before  func(w *world, p []*pod, c *pod) // precedes the deletion; it may replace elements of p
+		after   func(w *world, p []*pod, c *pod) // follows the deletion
+		exposed int                              // the number of tombstones that stay exposed for good
+	}{
+		{name: "the others restart", before: func(w *world, p []*pod, _ *pod) { w.restart(p...) }},
+		{name: "the others crash together", before: func(w *world, p []*pod, _ *pod) {
+			w.crash(p...)
+			w.startTogether(time.Second, p...)
+		}},
+		{name: "the others are replaced after its descriptor is collected", before: func(w *world, p []*pod, _ *pod) {
+			time.Sleep(2 * shortDay)
+			for i := range p {
+				next := w.pod(fmt.Sprint("new-", i))
+				w.start(next)
+				w.stop(p[i])
+				p[i] = next
+			}
+		}, exposed: 1},
+		{name: "the key is overwritten, and the others restart", before: func(w *world, p []*pod, _ *pod) {
+			p[0].put(revoked)
+			time.Sleep(settling)
+			w.restart(p...)
+		}},
+		{name: "another member leaves and returns", after: func(w *world, p []*pod, _ *pod) { w.restart(p[1]) }},
+		{name: "it is ready but cut off", after: func(w *world, _ []*pod, c *pod) {
+			cutOff(w, c)
+			w.stop(c)
+			w.net.Heal()
+		}},
+		{name: "it cannot store the deletion", after: func(w *world, _ []*pod, c *pod) {
+			cutOff(w, c)
+			c.disk.isReadOnly.Store(true)
+			w.net.Heal()
+			time.Sleep(2 * settling)
+			w.wantDeleted(c)
+			w.crash(c)
+		}},
+		{name: "its name returns with an empty disk", after: func(w *world, _ []*pod, c *pod) {
+			old := c.disk
+			c.disk = &disk{values: map[string][]byte{}}
+			w.start(c)
+			w.restart(c)
+			time.Sleep(2 * settling)
+			w.crash(c)
+			c.disk = old
+		}, exposed: 1},
+		{name: "its name returns without a disk", after: func(w *world, _ []*pod, c *pod) {
+			old := c.disk
+			c.disk = nil
+			w.start(c)
+			time.Sleep(settling)
+			w.stop(c)
+			c.disk = old
+		}, exposed: 1},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			inWorld(t, func(c *gossip.Config) { smallBudget(c); c.Timers.TombstoneTTL = shortDay }, func(w *world) {
+				p, c := []*pod{w.pod("a"), w.pod("b")}, w.pod("c")
+				w.start(p[0], p[1], c)
+				time.Sleep(time.Minute)
+				p[0].put(revoked)
+				w.stop(c)
+				time.Sleep(time.Minute)
+				if tc.before != nil {
+					tc.before(w, p, c)
+					time.Sleep(settling)
+				}
+				p[0].delete(revoked)
+				time.Sleep(time.Minute)
+				p[0].overflow()
+				if tc.after != nil {
+					tc.after(w, p, c)
+					time.Sleep(settling)
+				}
+				w.start(c)
+				w.wantDeleted(append(p, c)...)
+				p[0].overflow()
+				time.Sleep(time.Minute)
+				w.wantTombstones(tc.exposed, append(p, c)...)
+			})
+		})
+	}
+}
+
+// A member without a disk has not left in good order, so it may be running on the other side of a partition.
+func TestCutOffNodeWithoutDiskStaysAbsent(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		a, b, c := w.diskless("a"), w.diskless("b"), w.diskless("c")
+		w.start(a, b, c)
+		time.Sleep(time.Minute)
+		a.put(revoked)
+		time.Sleep(time.Second)
+		w.isolate(c)
+		time.Sleep(time.Minute)
+		w.seeds = []string{"a", "b"}
+		p := w.replace(a)
+		w.seeds = []string{"b", p[0].name, "c"}
+		w.restart(b)
+		time.Sleep(settling)
+		b.delete(revoked)
+		b.overflow()
+		time.Sleep(settling)
+		w.net.Heal()
+		w.wantDeleted(p[0], b)
+		time.Sleep(settling)
+		if c.has(revoked) {
+			w.Error("c shows the deleted key")
+		}
+	})
+}
+
+// Node a is down while c comes and goes. The only witness has no disk, and crashes.
+func TestAbsenceWithoutWitness(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		a, b, c := w.pod("a"), w.diskless("b"), w.pod("c")
+		w.start(a, b)
+		time.Sleep(time.Minute)
+		a.put(revoked)
+		w.stop(a)
+		w.start(c)
+		w.stop(c)
+		w.crash(b)
+		w.start(a, b)
+		time.Sleep(2 * settling)
+		a.delete(revoked)
+		a.overflow()
+		time.Sleep(settling)
+		w.start(c)
+		w.wantDeleted(a, b, c)
+	})
+}
