@@ -1,5 +1,5 @@
 # Large clusters, large amounts of data and long periods, mostly in virtual time.
-parts=(figures figures_large figures_joins figures_faults limits deletions past_runs long_uptime events_day ratelimit lines bottlenecks grpc)
+parts=(figures figures_large figures_joins figures_faults limits deletions deploys past_runs long_uptime events_day ratelimit lines bottlenecks grpc)
 
 # These parts check that the protocol meets its targets: with up to 100 nodes, with up to 10,000, when 1,000 nodes start or
 # join, and with losses, churn and partitions among 1,000 nodes.
@@ -17,6 +17,9 @@ limits() {
 
 # deletions checks that millions of deletions during an absence bring no key back.
 deletions() { full_size FullSize ./internal/acceptance/deletiontest; }
+
+# deploys checks that a year of daily deploys leaves no exposed tombstones.
+deploys() { GOGC=400 full_size Year ./internal/acceptance/deletiontest; }
 
 # past_runs checks that pods that have gone leave nothing behind.
 past_runs() {

@@ -9,7 +9,8 @@ import (
 )
 
 // exposure tells the store when a member goes missing, so that the store keeps the tombstones which that member will need if it
-// returns (rule G14). See exposed.go in package store.
+// returns (rule G14), and clears the marks that no member needs any longer (rule G15).
+// See exposed.go in package store.
 type exposure struct {
 	*env
 	suspicions *suspicions

@@ -90,6 +90,7 @@ func TestSamplesHaveEveryField(t *testing.T) {
 		}
 		note(reflect.ValueOf(f))
 	}
+	note(reflect.ValueOf(absencesFrame())) // see TestAbsences
 	for _, name := range []string{"Limits.Items", "Limits.Twice", "Frame.Reassembled", "Frame.Scratch", "Fragment.Lost"} {
 		delete(seen, name) // not sent on the wire
 	}

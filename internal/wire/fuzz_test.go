@@ -23,6 +23,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		f.Add(b)
 	}
+	f.Add(encode(absencesFrame()))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		lim := wire.Limits{Frame: 1 << 16, Key: 64, Value: 256, Items: 100}
 		size := len(b)
@@ -71,6 +72,9 @@ func memory(f *wire.Frame) int {
 	}
 	for _, w := range f.Withheld {
 		n += len(w.Key)
+	}
+	if f.Absences != nil {
+		n += int(unsafe.Sizeof(*f.Absences)) + slice(f.Absences.List)
 	}
 	if f.Fragment != nil {
 		n += int(unsafe.Sizeof(*f.Fragment)) + cap(f.Fragment.Data)

@@ -78,6 +78,9 @@ func encodeInto(b []byte, f *wire.Frame) []byte {
 	if f.MarksEnd {
 		b = wire.AppendMarksEnd(b)
 	}
+	if f.Absences != nil {
+		b = wire.AppendAbsences(b, f.Absences)
+	}
 	if f.Ping != nil {
 		b = wire.AppendPing(b, *f.Ping)
 	}

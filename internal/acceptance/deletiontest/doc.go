@@ -5,7 +5,8 @@
 //
 // A life is the ordinary operation of a cluster over days or weeks, such as a rolling update or a laptop that is away. A
 // supervisor repeats a start that has failed, and no operator acts. Most lives use a thousandth of the default budget for
-// tombstones, and a day of twelve minutes. GRAPEVINE_FULL=1 adds the lives that change no limit and no timer.
+// tombstones, and a day of twelve minutes. GRAPEVINE_FULL=1 adds the lives that change no limit and no timer, and makes
+// TestYear deploy for a whole year with 10,000 sessions.
 //
 // # The search
 //

@@ -20,9 +20,10 @@ const (
 	searchTTL = 20 * time.Minute
 )
 
-// TestAbsences plays random histories of four pods: writes, deletions, stops, crashes, splits and scaling to zero. At some point
-// of each history, one pod finishes ten times as many jobs as the budget holds while another is down or cut off. No disk is lost,
-// and every pod runs at the end. Each key is written once, and deleted at most once.
+// TestAbsences plays random histories of four pods: writes, deletions, stops, crashes, deploys, splits and scaling to zero. At some point
+// of each history, one pod finishes ten times as many jobs as the budget holds while another is down or cut off. Meanwhile the others
+// are deployed, members come and go, and the absent pod may return too briefly to keep what it has missed. No disk is lost, and every
+// pod runs at the end. A key is deleted at most once, and is not written after that.
 func TestAbsences(t *testing.T) {
 	count, first := 40, uint64(1)
 	if testing.Short() {
@@ -33,7 +34,7 @@ func TestAbsences(t *testing.T) {
 			t.Fatalf("GRAPEVINE_ABSENCES is %q, want a count and a first seed, such as 2000,1", text)
 		}
 	}
-	atRisk, failed := 0, 0
+	atRisk, ended, failed := 0, 0, 0
 	for seed := first; seed < first+uint64(count); seed++ {
 		configure := func(c *gossip.Config) {
 			c.Limits.Tombstones = searchBudget
@@ -48,6 +49,9 @@ func TestAbsences(t *testing.T) {
 				if h.isAtRisk {
 					atRisk++
 				}
+				if h.hasEnded {
+					ended++
+				}
 			})
 		})
 		if !isOK {
@@ -55,7 +59,8 @@ func TestAbsences(t *testing.T) {
 		}
 	}
 	t.Logf("of %d histories, %d failed, and %d had an absent node with a deleted key during the jobs", count, failed, atRisk)
-	if count >= 8 && atRisk < count/2 {
+	t.Logf("in %d histories, the first pod held no exposed tombstone at the end", ended)
+	if count >= 8 && min(atRisk, 2*ended) < count/2 {
 		t.Error("the search is vacuous")
 	}
 }
@@ -79,6 +84,7 @@ type history struct {
 	seen     map[sighting]bool // the pod has shown the key
 	gone     map[sighting]bool // the pod has deleted the key, or has shown it as absent after the deletion although it had it
 	isAtRisk bool
+	hasEnded bool // at the end, the tombstones fit the ordinary budget
 }
 
 func (h *history) step(format string, args ...any) {
@@ -104,6 +110,7 @@ func (h *history) run() {
 		h.pods = append(h.pods, h.pod(name))
 	}
 	h.start(h.pods...)
+	time.Sleep(time.Minute) // the marks of keys that are older than the cluster never end
 	for range 6 {
 		h.write(h.pods[0])
 	}
@@ -135,6 +142,7 @@ func (h *history) run() {
 			}
 		}
 	}
+	h.hasEnded = h.pods[0].Status().Tombstones <= searchBudget
 }
 
 // pause lets the nodes exchange and persist what they have, and looks at them before and after.
@@ -211,7 +219,7 @@ func (h *history) heal() {
 }
 
 // workDuringAbsence makes sure that one pod runs and that another is absent, deletes a key, and then finishes the jobs. Other events
-// happen meanwhile, but the absent pod does not return.
+// happen meanwhile, but the absent pod does not return for good.
 func (h *history) workDuringAbsence() {
 	h.heal()
 	order := h.rng.Perm(len(h.pods))
@@ -252,8 +260,59 @@ func (h *history) workDuringAbsence() {
 			h.write(worker)
 		case 2:
 			h.toggle(other)
+		case 3:
+			h.deploy(worker, h.pods[order[2]], h.pods[order[3]])
+		case 4:
+			h.overwrite(worker)
+		case 5:
+			h.passBy()
+		case 6:
+			h.visit(absent)
 		}
 	}
+}
+
+// deploy restarts those of the pods that are running, one after another.
+func (h *history) deploy(pods ...*pod) {
+	for _, p := range pods {
+		if p.isRunning() && h.side == nil { // during a split, a start may time out
+			h.step("restart %s", p.name)
+			h.restart(p)
+		}
+	}
+}
+
+// overwrite writes a random key that p shows again.
+func (h *history) overwrite(p *pod) {
+	if key := h.keys[h.rng.IntN(len(h.keys))]; p.has(key) && !h.deleted[key] {
+		h.step("overwrite %s on %s", key, p.name)
+		h.check(p.Put(h.Context(), key, []byte("w"), &gossip.WriteOptions{Stored: true}))
+	}
+}
+
+// passBy lets a pod with a new name and no disk join, and leave in good order.
+func (h *history) passBy() {
+	h.names++
+	p := h.diskless(fmt.Sprint("pod-", h.names))
+	if h.boot(p); p.isRunning() {
+		h.stop(p)
+	}
+}
+
+// visit starts p if it is down, and crashes it minutes later. Its disk stores nothing that the others have sent it.
+func (h *history) visit(p *pod) {
+	if p.isRunning() {
+		return
+	}
+	h.step("visit of %s", p.name)
+	h.isolate(p)
+	p.configure = func(c *gossip.Config) { c.Resolvers = nil }
+	h.start(p)
+	p.configure = nil
+	p.disk.isReadOnly.Store(true)
+	h.net.Heal()
+	time.Sleep(settling)
+	h.crash(p)
 }
 
 // toggle starts p if it is down, and otherwise stops it or crashes it.
@@ -279,6 +338,9 @@ func (h *history) act() {
 		h.write(running)
 	case n < 12:
 		h.remove(running)
+	case n < 13:
+		h.deploy(h.pods...)
+		time.Sleep(time.Duration(h.rng.IntN(120)) * time.Second)
 	case n < 16:
 		h.toggle(running)
 	case n < 17:
