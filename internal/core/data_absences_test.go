@@ -102,12 +102,16 @@ func TestWhichMarksEnd(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			key = "k"
-			w, p := settledNode(t, nil)
+			w, p := settledNode(t, func(c *core.Config) { c.ReportDead = true })
 			for _, step := range append(tt.steps, wait) {
 				step(w, p)
 			}
 			if r := w.nodes[1].core.Record(key); r == nil || r.State != wire.Tombstone || r.IsExposed() != tt.want {
 				t.Errorf("the node holds %s, want a tombstone for which IsExposed is %t", show(r), tt.want)
+			}
+			changes := slices.DeleteFunc(w.nodes[1].changes, func(c core.Change) bool { return c.Record.Key() != key || c.Redundant })
+			if got := changes[len(changes)-1].Record.IsExposed(); got != tt.want {
+				t.Errorf("the last change to persist has IsExposed = %t, want %t", got, tt.want)
 			}
 		})
 	}

@@ -60,8 +60,8 @@ func (x *exposure) due() {
 		x.store.FindExposed()
 	}
 	for ; x.store.HasUnmarked() && x.marked < maxMarkedPerBatch; x.marked++ {
-		if rec := x.store.MarkExposed(); rec != nil && x.cfg.ReportDead {
-			x.out.Changes = append(x.out.Changes, Change{Kind: store.AddedDead, Record: rec}) // the driver persists the mark
+		if rec := x.store.MarkExposed(); rec != nil {
+			x.report(rec)
 		}
 	}
 	x.clearNeedless()
@@ -74,9 +74,18 @@ func (x *exposure) clearNeedless() {
 		x.store.FindNeedless()
 	}
 	if x.store.HasUnchecked() && x.marked < maxMarkedPerBatch {
-		x.store.ClearNeedless(x.now.Mono, maxMarkedPerBatch-x.marked)
+		for _, rec := range x.store.ClearNeedless(x.now.Mono, maxMarkedPerBatch-x.marked) {
+			x.report(rec)
+		}
 		x.store.Flush()
 		x.marked = maxMarkedPerBatch
+	}
+}
+
+// report makes the driver persist the dead record rec, whose mark has changed.
+func (x *exposure) report(rec *Record) {
+	if x.cfg.ReportDead {
+		x.out.Changes = append(x.out.Changes, Change{Kind: store.AddedDead, Record: rec})
 	}
 }
 

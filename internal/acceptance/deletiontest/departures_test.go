@@ -12,17 +12,19 @@ import (
 // settling is enough time for a member that has returned to end its absence, and for all nodes to clear their marks.
 const settling = 3 * time.Minute
 
-// turnOver begins n sessions on the given day, and deletes those of the day before.
-func (p *pod) turnOver(day, n int) {
-	p.w.Helper()
+// turnOver begins n sessions, and deletes the oldest ones so that no more than the given number are live.
+func (p *pod) turnOver(n, live int) {
+	w := p.w
+	w.Helper()
 	value, opts := make([]byte, 100), &gossip.WriteOptions{NoWait: true}
-	for i := day * n; i < (day+1)*n; i++ {
-		p.w.check(p.Put(p.w.Context(), session(i), value, opts))
-		if day > 0 {
-			p.w.check(p.Delete(p.w.Context(), session(i-n), opts))
+	for range n {
+		w.check(p.Put(w.Context(), session(w.sessions), value, opts))
+		if w.sessions >= live {
+			w.check(p.Delete(w.Context(), session(w.sessions-live), opts))
 		}
+		w.sessions++
 	}
-	p.w.check(p.Sync(p.w.Context()))
+	w.check(p.Sync(w.Context()))
 }
 
 func session(i int) string { return fmt.Sprintf("session:%012d", i) }
@@ -114,11 +116,11 @@ func TestDeploysLeaveNoTombstones(t *testing.T) {
 				}
 				w.start(pods...)
 				time.Sleep(time.Minute)
-				pods[0].turnOver(0, budget)
+				pods[0].turnOver(budget, budget)
 				for day := range days {
 					time.Sleep(2 * time.Minute)
 					tc.deploy(w, day, pods)
-					pods[0].turnOver(day+1, budget)
+					pods[0].turnOver(budget, budget)
 				}
 				time.Sleep(2 * settling)
 				w.wantTombstones(tc.exposed, pods...)

@@ -52,6 +52,7 @@ type world struct {
 	waitReady bool
 	jobs      int // the number of keys that the queue has used
 	names     int // the number of pod names that replace has used
+	sessions  int // the number of sessions that turnOver has begun
 }
 
 func inWorld(t *testing.T, configure func(*gossip.Config), body func(w *world)) {

@@ -10,22 +10,20 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 )
 
-// TestYear deploys two nodes every day for a year, one after the other. 10,000 sessions are live, and each is deleted a day after
-// it began. In the last case, a third disk is absent for a month.
+// TestYear deploys two nodes every day for a year, one after the other, while 10,000 sessions are live. In the last case, a third
+// disk is absent for a month, during which all sessions that it holds are deleted. The quiet hours of each day are left out.
 //
-// A start takes time in proportion to the tombstones, so the nodes have a small budget for most of the year. They would warn if the
-// marks of four days did not end. At the end, they get the default budget for as many days as it takes to fill it.
+// A start takes time in proportion to the tombstones. For most of the year, a tenth of the sessions therefore ends each day, and the nodes
+// have a small budget, with which they warn if the marks of sixteen days do not end. In the last days, all sessions end each day, and
+// fill the default budget.
 func TestYear(t *testing.T) {
-	const (
-		yearDay = 4 * time.Minute // stands for a day
-		maxHeap = 40e6
-	)
+	const maxHeap = 40e6
 	days, month, sessions := 365, 30, 10_000
-	lastDays, lastBudget := 15, 0
+	lastDays, lastBudget, lastWait := 14, 0, day+time.Hour // the default budget applies to tombstones that are a day old
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		days, month, sessions, lastBudget = 40, 20, 100, 1310
+		days, month, sessions, lastBudget, lastWait = 60, 30, 100, 1310, settling
 		if testing.Short() {
-			days, month, lastDays = 5, 3, 1
+			days, month, lastDays, lastBudget = 5, 3, 2, 131
 		}
 	}
 	for _, tc := range []struct {
@@ -33,21 +31,21 @@ func TestYear(t *testing.T) {
 		hasDisks, isOneAway bool
 	}{{"stable names with disks", true, false}, {"random names without disks", false, false}, {"one disk is absent", true, true}} {
 		t.Run(tc.name, func(t *testing.T) {
-			limit := sessions / 2
-			inWorld(t, func(c *gossip.Config) { c.Limits.Tombstones, c.Timers.TombstoneTTL = limit, yearDay }, func(w *world) {
+			limit, perDay := sessions/4, sessions/10
+			inWorld(t, func(c *gossip.Config) { c.Limits.Tombstones = limit }, func(w *world) {
 				w.waitReady = true
 				add := w.diskless
 				if tc.hasDisks {
 					add = w.pod
 				}
-				pods := []*pod{add("a"), add("b")}
-				all := slices.Clone(pods)
+				pods, away, leavesAt := []*pod{add("a"), add("b")}, w.pod("away"), days/10
+				all := append(slices.Clone(pods), away)
 				w.start(pods...)
 				time.Sleep(time.Minute)
-				away, leavesAt := w.pod("away"), days/10
-				for day := range days {
-					if day == days-lastDays {
-						limit = lastBudget
+				pods[0].turnOver(sessions, sessions)
+				for d := range days {
+					if d == days-lastDays {
+						limit, perDay = lastBudget, sessions
 					}
 					if tc.hasDisks {
 						w.restart(pods...)
@@ -55,33 +53,29 @@ func TestYear(t *testing.T) {
 						pods = w.replace(pods...)
 						all = append(all, pods...)
 					}
-					time.Sleep(yearDay / 2)
-					pods[0].turnOver(day, sessions)
+					pods[0].turnOver(perDay, sessions)
+					time.Sleep(2 * time.Minute)
 					switch {
-					case !tc.isOneAway:
-					case day == leavesAt:
+					case tc.isOneAway && d == leavesAt:
 						w.start(away)
 						w.stop(away)
-					case day == leavesAt+month:
+					case tc.isOneAway && d == leavesAt+month:
 						w.start(away)
-						pods, all = append(pods, away), append(all, away)
-					}
-					time.Sleep(yearDay / 2)
-					if day == leavesAt+month || day == days-1 {
-						w.wantSessions(day, sessions, pods...)
+						pods = append(pods, away)
+						time.Sleep(settling)
+						w.wantSessions(sessions, pods...)
 					}
 				}
-				time.Sleep(yearDay)
-
+				time.Sleep(lastWait)
+				w.wantSessions(sessions, pods...)
+				w.wantTombstones(0, pods...)
 				for _, p := range all {
 					if line := p.log.find("level="); line != "" {
 						w.Errorf("%s has logged: %s", p.name, line)
 					}
 				}
+
 				tombstones := pods[0].Status().Tombstones
-				if want := pods[0].Status().TombstonesLimit + sessions/10; tombstones > want {
-					w.Errorf("a node holds %d tombstones, want at most %d", tombstones, want)
-				}
 				w.stop(pods[1:]...)
 				time.Sleep(time.Minute)
 				used := heap.Live()
@@ -97,13 +91,13 @@ func TestYear(t *testing.T) {
 	}
 }
 
-// wantSessions fails unless the pods show the n sessions of the given day, and no others.
-func (w *world) wantSessions(day, n int, pods ...*pod) {
+// wantSessions fails unless the pods show the given number of the newest sessions, and no others.
+func (w *world) wantSessions(live int, pods ...*pod) {
 	w.Helper()
 	for _, p := range pods {
-		for i := range (day + 1) * n {
-			if want := i >= day*n; p.has(session(i)) != want {
-				w.Fatalf("on day %d, %s shows %s: %t, want %t", day, p.name, session(i), !want, want)
+		for i := range w.sessions {
+			if want := i >= w.sessions-live; p.has(session(i)) != want {
+				w.Fatalf("%s shows %s: %t, want %t", p.name, session(i), !want, want)
 			}
 		}
 	}
