@@ -63,8 +63,11 @@ func (w *witness) start(remembered uint64) {
 }
 
 // StoredAbsences returns the value of [Config].StoredAbsences for the next run. The driver must persist it no later than any change
-// that the core has reported so far. The result changes only if AbsencesVersion does.
+// that the core has reported so far. The result changes only if AbsencesVersion does, and is "" without Config.EndsDepartures.
 func (c *Core) StoredAbsences() string {
+	if !c.cfg.EndsDepartures {
+		return ""
+	}
 	all := c.absences.open()
 	all.Seq = c.returns.firstRunOfStore()
 	return string(wire.AppendAbsences(nil, &all))

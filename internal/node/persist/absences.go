@@ -25,14 +25,14 @@ func (a *storedAbsences) size() int {
 	return a.record.Size()
 }
 
-// currentAbsences returns the record for the current list, or nil if the node persists no entries.
+// currentAbsences returns the record for the current list, or nil if the node persists no entries or keeps no list.
 func (s *Entries) currentAbsences() *core.Record {
 	a, c := &s.absences, s.cfg.Core()
 	if len(s.cfg.KeepInfos) == 0 || a.record != nil && a.version == c.AbsencesVersion() {
 		return a.record
 	}
 	a.version = c.AbsencesVersion()
-	if value := c.StoredAbsences(); a.record == nil || a.record.Value() != value {
+	if value := c.StoredAbsences(); value != "" && (a.record == nil || a.record.Value() != value) {
 		now := s.cfg.Jobs.Now()
 		a.record = core.NewRecord(wire.Body{Stamp: wire.Stamp{Wall: now.Wall}}.With(syskeys.Absences, value))
 		a.record.Born = now.Mono
