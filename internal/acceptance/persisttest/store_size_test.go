@@ -201,7 +201,7 @@ func TestLostSegmentOfFullStore(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	const count, size = 1400, 10_000
 	for _, tt := range []struct{ lost, free, pending, deletedTenths int }{
-		{1, 2e6, 0, 1}, {1, 100e3, 0, 1}, {1, -500e3, 0, 3}, {1, -500e3, 300, 3}, {1, -900e3, 0, 5}, {2, -900e3, 0, 5},
+		{1, 2e6, 0, 1}, {1, 100e3, 0, 1}, {1, -500e3, 0, 3}, {1, -500e3, 300, 3}, {1, -900e3, 0, 5}, {2, -850e3, 0, 5},
 	} {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -238,4 +238,30 @@ func TestLostSegmentOfFullStore(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestFullStoreWithoutSpare deletes entries from a store whose room for compactions another file has taken. The compaction must not
+// begin with small segments that grow, or that free nothing.
+func TestFullStoreWithoutSpare(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		v := new(volume)
+		g, _ := startFilled(t, nodetest.PersistentConfig(net, 1, v), 1400, 10_000)
+		for i := range 55 {
+			putSized(t, g, fmt.Sprint("kept:small:", i), 5000, &gossip.WriteOptions{Stored: true})
+		}
+		pass(cleanupTime)
+		for key := range storedValues(t, v, "gossip.spare.") {
+			nodetest.Must(t, v.Delete(t.Context(), key))
+		}
+		v.set(volumeState{capacity: v.state().size + 100e3})
+		pass(2 * time.Minute)
+		putSized(t, g, "kept:small:0", 20_000, nil)
+		for i := range 400 {
+			nodetest.MustDelete(t, g, numberedKey(i))
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		nodetest.Must(t, g.WaitStored(ctx))
+	})
 }

@@ -99,7 +99,13 @@ type candidate struct {
 	gain   int     // the bytes that it frees, plus those that its pending records would need in any case
 }
 
-// lacksSpare reports whether no room is certain for the steps. Each then has a single part, and the smallest go first.
+// These values of candidate.share put a part before all that have been rated.
+const (
+	orderedShare  = -2 // the part must precede others
+	cautiousShare = -1 // the part frees room in a store without a spare; the smallest such part goes first, in a step of its own
+)
+
+// lacksSpare reports whether no room is certain for the steps.
 func (pc *partialCompaction) lacksSpare() bool {
 	return pc.mayBeFull && !pc.hadSpare && pc.db.needsWholeSpare()
 }
@@ -118,18 +124,21 @@ func (pc *partialCompaction) chooseParts() {
 			continue
 		}
 		c, isUseful := pc.rate(p)
-		if c.index = i; i < first {
-			c.share, isUseful = -1, true
+		c.index = i
+		switch {
+		case i < first:
+			c.share, c.stored, isUseful = orderedShare, 0, true
+		case pc.lacksSpare() && c.growth <= 0 && minGainShare*c.gain >= c.stored+c.gain:
+			c.share = cautiousShare
+		default:
+			c.stored = 0 // the plan's order decides between equal shares
 		}
 		if isUseful {
 			pc.candidates = append(pc.candidates, c)
 		}
 	}
 	slices.SortStableFunc(pc.candidates, func(a, b candidate) int {
-		if pc.lacksSpare() && a.share >= 0 && b.share >= 0 {
-			return cmp.Compare(a.stored, b.stored)
-		}
-		return cmp.Compare(a.share, b.share)
+		return cmp.Or(cmp.Compare(a.share, b.share), cmp.Compare(a.stored, b.stored))
 	})
 }
 
@@ -168,7 +177,7 @@ func (pc *partialCompaction) rate(p part) (_ candidate, isUseful bool) {
 // storeStep stores the best candidates that fit into one step, if any are left.
 func (pc *partialCompaction) storeStep(ctx context.Context) error {
 	hasShared := false
-	pc.isTight = pc.isTight || pc.lacksSpare()
+	pc.isTight = pc.isTight || len(pc.candidates) > 0 && pc.candidates[0].share == cautiousShare
 	for len(pc.candidates) > 0 {
 		c := pc.candidates[0]
 		c.recs = slices.DeleteFunc(slices.Concat(c.recs, c.shared), func(rec *core.Record) bool { return pc.isStored[rec] })
