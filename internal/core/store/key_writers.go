@@ -24,92 +24,131 @@ type writer struct {
 	seq    uint64 // sequence number of the origin's latest write to the key
 }
 
-// writers lists the origins that have written a key. Their order determines that of the stand-ins in a frame.
+// writers lists the origins that have written a key. Their order determines that of the stand-ins in a frame. Position 0 is that of
+// the first writer. It holds the zero value if that writer has been removed, until another writer is added.
+//
+// The first two positions need no allocation, because most keys that list their writers were written by one run and deleted by
+// another. Their fields are stored apart, which avoids padding and keeps keyDetails within 64 bytes.
 type writers struct {
-	first  writer // zero if the first writer has been removed, until another writer is added
-	others []writer
-	// positions maps an Origin.Index to its position in others. It is nil until others grows beyond manyWriters.
+	seqs    [2]uint64
+	origins [2]int32     // one more than writer.origin, so that 0 means that position 1 is unused
+	more    *moreWriters // nil unless there are more than two positions
+}
+
+type moreWriters struct {
+	list []writer // from position 2 on
+	// positions maps the Origin.Index of each writer in list to its position. It is nil until list grows to manyWriters.
 	positions map[int32]int32
 }
 
-// find returns the writer whose Origin.Index is origin, or nil if it is not listed.
-func (w *writers) find(origin int32) *writer {
-	if w.first.seq != 0 && w.first.origin == origin {
-		return &w.first
+// last returns the last position that is in use, or 0.
+func (w *writers) last() int {
+	switch {
+	case w.more != nil:
+		return 1 + len(w.more.list)
+	case w.origins[1] != 0:
+		return 1
 	}
+	return 0
+}
 
-	if w.positions != nil {
-		if i, ok := w.positions[origin]; ok {
-			return &w.others[i]
-		}
-		return nil
+// at returns the writer at position i.
+func (w *writers) at(i int) writer {
+	if i >= len(w.seqs) {
+		return w.more.list[i-len(w.seqs)]
 	}
+	return writer{max(w.origins[i]-1, 0), w.seqs[i]}
+}
 
-	for i := range w.others {
-		if w.others[i].origin == origin {
-			return &w.others[i]
+// put stores x at position i, which may be the one after the last.
+func (w *writers) put(i int, x writer) {
+	if i < len(w.seqs) {
+		w.origins[i], w.seqs[i] = x.origin+1, x.seq
+		return
+	}
+	if w.more == nil {
+		w.more = new(moreWriters)
+	}
+	m := w.more
+	if i > w.last() {
+		m.list = append(m.list, x)
+	}
+	m.list[i-len(w.seqs)] = x
+	switch {
+	case m.positions != nil:
+		m.positions[x.origin] = int32(i)
+	case len(m.list) >= manyWriters:
+		m.positions = make(map[int32]int32, 2*len(m.list))
+		for j, x := range m.list {
+			m.positions[x.origin] = int32(len(w.seqs) + j)
 		}
 	}
-	return nil
+}
+
+// find returns the position of the writer whose Origin.Index is origin, or -1 if it is not listed.
+func (w *writers) find(origin int32) int {
+	switch {
+	case w.seqs[0] != 0 && w.origins[0] == origin+1:
+		return 0
+	case w.origins[1] == origin+1:
+		return 1
+	case w.more == nil:
+		return -1
+	case w.more.positions != nil:
+		if i, ok := w.more.positions[origin]; ok {
+			return int(i)
+		}
+		return -1
+	}
+	if i := slices.IndexFunc(w.more.list, func(x writer) bool { return x.origin == origin }); i >= 0 {
+		return len(w.seqs) + i
+	}
+	return -1
 }
 
 // set adds x, or replaces the writer with the same origin.
 func (w *writers) set(x writer) {
-	if old := w.find(x.origin); old != nil {
-		*old = x
-		return
-	}
-	if w.first.seq == 0 {
-		w.first = x
-		return
-	}
-
-	w.others = append(w.others, x)
-	switch n := len(w.others); {
-	case w.positions != nil:
-		w.positions[x.origin] = int32(n - 1)
-	case n > manyWriters:
-		w.positions = make(map[int32]int32, 2*n)
-		for i, x := range w.others {
-			w.positions[x.origin] = int32(i)
-		}
+	switch i := w.find(x.origin); {
+	case i >= 0:
+		w.put(i, x)
+	case w.seqs[0] == 0:
+		w.put(0, x)
+	default:
+		w.put(w.last()+1, x)
 	}
 }
 
-// remove removes the writer whose Origin.Index is origin, if it is listed.
+// remove removes the writer whose Origin.Index is origin, if it is listed. Unless that is the first writer, the last one takes its place.
 func (w *writers) remove(origin int32) {
-	if w.first.seq != 0 && w.first.origin == origin {
-		w.first = writer{}
+	i, m := w.find(origin), w.more
+	switch {
+	case i < 0:
 		return
-	}
-	i := slices.IndexFunc(w.others, func(x writer) bool { return x.origin == origin })
-	if i < 0 {
+	case i == 0 || m == nil:
+		w.origins[i], w.seqs[i] = 0, 0
 		return
 	}
 
-	last := len(w.others) - 1
-	w.others[i] = w.others[last]
-	before := cap(w.others)
-	w.others = shrink.Slice(w.others[:last])
-
-	if w.positions != nil {
-		delete(w.positions, origin)
-		if i < last {
-			w.positions[w.others[i].origin] = int32(i)
-		}
-		if cap(w.others) < before {
-			w.positions = shrink.Map(w.positions)
-		}
+	last := w.last()
+	moved, before := w.at(last), cap(m.list)
+	delete(m.positions, origin)
+	delete(m.positions, moved.origin)
+	m.list = shrink.Slice(m.list[:len(m.list)-1])
+	if i < last {
+		w.put(i, moved)
+	}
+	switch {
+	case len(m.list) == 0:
+		w.more = nil
+	case m.positions != nil && cap(m.list) < before:
+		m.positions = shrink.Map(m.positions)
 	}
 }
 
 // only returns the writer if exactly one is listed, and otherwise the zero value.
 func (w *writers) only() writer {
-	switch {
-	case len(w.others) == 0:
-		return w.first
-	case len(w.others) == 1 && w.first.seq == 0:
-		return w.others[0]
+	if last := w.last(); last == 0 || last == 1 && w.seqs[0] == 0 {
+		return w.at(last)
 	}
 	return writer{}
 }
@@ -119,15 +158,15 @@ func (k *Key) listsWriters() bool { return k.more != nil && k.more.listsWriters 
 
 // hasLaterWriter reports whether one of the key's writers came after another one. That other writer may have been dropped.
 func (k *Key) hasLaterWriter() bool {
-	return k.more != nil && (k.more.isTakenOver || len(k.more.writers.others) > 0)
+	return k.more != nil && (k.more.isTakenOver || k.more.writers.last() > 0)
 }
 
 // LastWrite returns the sequence number of o's latest write to the key, or 0 if o has not written it.
 func (k *Key) LastWrite(o *Origin) uint64 {
 	switch {
 	case k.listsWriters():
-		if w := k.more.writers.find(o.Index); w != nil {
-			return w.seq
+		if i := k.more.writers.find(o.Index); i >= 0 {
+			return k.more.writers.at(i).seq
 		}
 	case k.Record != nil && o.Wrote(k):
 		return k.Record.Seq
@@ -147,11 +186,8 @@ func (s *Store) Writers(k *Key) iter.Seq2[int32, uint64] {
 		}
 
 		listed := &k.more.writers
-		if w := listed.first; w.seq != 0 && !yield(w.origin, w.seq) {
-			return
-		}
-		for _, w := range listed.others {
-			if !yield(w.origin, w.seq) {
+		for i := 0; i <= listed.last(); i++ {
+			if w := listed.at(i); (i > 0 || w.seq != 0) && !yield(w.origin, w.seq) {
 				return
 			}
 		}
@@ -216,9 +252,9 @@ func (s *Store) listWriters(k *Key) *writers {
 
 	implied := s.impliedWriter(k)
 	if d.isTakenOver {
-		d.writers.others = []writer{implied}
+		d.writers.put(1, implied)
 	} else {
-		d.writers.first = implied
+		d.writers.put(0, implied)
 	}
 	d.listsWriters = true
 	d.isTakenOver = false
@@ -233,7 +269,7 @@ func (s *Store) trimWriters(k *Key) {
 		return
 	}
 
-	d.isTakenOver = len(d.writers.others) > 0
+	d.isTakenOver = d.writers.last() > 0
 	d.listsWriters = false
 	d.writers = writers{}
 	k.trimDetails()
@@ -249,8 +285,9 @@ func (k *Key) cloneWriters() *keyDetails {
 	switch {
 	case k.listsWriters():
 		w := k.more.writers
-		w.others = slices.Clone(w.others)
-		w.positions = maps.Clone(w.positions)
+		if w.more != nil {
+			w.more = &moreWriters{slices.Clone(w.more.list), maps.Clone(w.more.positions)}
+		}
 		return &keyDetails{writers: w, listsWriters: true}
 	case k.labels().isTakenOver:
 		return &sharedDetails[0].takenOver
