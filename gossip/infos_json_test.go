@@ -92,7 +92,7 @@ func TestInfosAsJSONShowMessages(t *testing.T) {
 			"address": map[string]any{"network": "tcp", "address": "10.0.0.1:7946"},
 			"build":   "v1",
 
-			"capabilities": fmt.Sprint(uint64(wire.AllCaps | wire.CapRollCalls)),
+			"capabilities": fmt.Sprint(uint64(wire.AllCaps | wire.CapRollCalls | wire.CapAbsences | wire.CapVolatile)),
 		},
 		"node:8": nil,
 		gossip.KeySystemConfig: map[string]any{"values": []any{
