@@ -22,6 +22,8 @@ type absences struct {
 	list  []absence // ordered by version, and at most maxAbsences long
 	floor int64     // a wall time, or 0 until the node has learned or chosen one
 
+	latest int64 // the latest wall time in a timestamp that this run has seen or restored
+
 	version uint64 // counts the changes to list and floor
 	at      int64  // the monotonic time at which witness.due must run next, or 0
 }
@@ -91,16 +93,25 @@ func (a *absences) merge(x wire.Absence) {
 	}
 }
 
-// shorten removes an element from the list: one that no longer counts, or else the earliest, which the floor then covers.
+// shorten removes the earliest element that no longer counts, or else the earliest of all, which the floor then covers.
+//
+// The order must be the same on all nodes. If it were the order of arrival, two nodes with full lists would keep sending each other
+// the elements that the other has just removed.
 func (a *absences) shorten() {
-	i := slices.IndexFunc(a.list, func(x absence) bool { return x.countsTo <= a.now.Mono })
-	if i >= 0 {
-		a.list = slices.Delete(a.list, i, i+1)
-		return
+	counts := func(x absence) bool { return x.countsTo > a.now.Mono }
+	first := slices.MinFunc(a.list, func(x, y absence) int {
+		switch {
+		case counts(x) == counts(y):
+			return cmp.Or(cmp.Compare(x.To, y.To), cmp.Compare(x.Node, y.Node), cmp.Compare(x.Incarnation, y.Incarnation))
+		case counts(x):
+			return 1
+		}
+		return -1
+	})
+	a.list = slices.DeleteFunc(a.list, func(x absence) bool { return x == first })
+	if counts(first) {
+		a.raiseFloor(first.To)
 	}
-	earliest := slices.MinFunc(a.list, func(x, y absence) int { return cmp.Compare(x.To, y.To) })
-	a.list = slices.DeleteFunc(a.list, func(x absence) bool { return x == earliest })
-	a.raiseFloor(earliest.To)
 }
 
 // neededTo returns the wall time up to which an absent member may hold values. It also forgets the absences that ended long ago.
@@ -125,9 +136,15 @@ func (a *absences) wall() int64 { return a.now.Mono + a.store.WallOffset }
 //
 // All witnesses should choose the same time, so that their absences are one element. A witness that hears of the departure late,
 // or whose clock is ahead of the writer's, may meanwhile have stored newer values. It uses its own time, and rounds it for the same reason.
+//
+// The member may also hold values whose timestamps lie ahead, as when all clocks have been set back. The result then covers those. It still
+// depends on published, or a second absence of the same run would pass for one that has ended.
 func (a *absences) timeOf(published int64) int64 {
 	blind := a.store.Blind
-	if published >= a.wall()-blind/2 {
+	switch {
+	case a.latest-blind/2 > max(published, a.wall()):
+		return store.After(a.latest/blind*blind, 2*blind+max(published, 0)%blind)
+	case published >= max(a.wall(), a.latest)-blind/2:
 		return store.After(published, blind)
 	}
 	return store.After(a.wall()/blind*blind, 2*blind)

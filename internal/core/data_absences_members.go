@@ -49,6 +49,9 @@ func (w *witness) start(remembered uint64) {
 		for _, x := range f.Absences.List {
 			w.absences.merge(x)
 		}
+		if f.Absences.Ack < remembered {
+			w.absences.raiseFloor(w.startedAt) // a later run has not stored its list, as after a rollback
+		}
 	case len(w.cfg.Stored) > 0:
 		w.absences.raiseFloor(w.startedAt) // the entries come from a run that kept no list
 	}
@@ -69,12 +72,12 @@ func (c *Core) StoredAbsences() string {
 		return ""
 	}
 	all := c.absences.open()
-	all.Seq = c.returns.firstRunOfStore()
+	all.Seq, all.Ack = c.returns.firstRunOfStore(), c.inc // in a store, these fields hold the runs that the list accounts for
 	return string(wire.AppendAbsences(nil, &all))
 }
 
-// AbsencesVersion returns a number that grows with each change to the list of absent members.
-func (c *Core) AbsencesVersion() uint64 { return c.absences.version }
+// AbsencesVersion returns a number that grows with each change to the list of absent members, and with the incarnation.
+func (c *Core) AbsencesVersion() uint64 { return c.absences.version + c.inc }
 
 // capsOf returns the capabilities in the descriptor rec, or 0 if it is not one that its node has written.
 func capsOf(rec *Record) wire.Caps { return wire.Caps(descriptorOf(rec).GetCapabilities()) }
@@ -84,6 +87,7 @@ func (w *witness) changed(rec, old *Record) {
 	if !w.cfg.EndsDepartures {
 		return
 	}
+	w.absences.latest = max(w.absences.latest, rec.Stamp().Wall)
 	if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok {
 		w.described(id, rec, old)
 		return

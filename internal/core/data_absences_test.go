@@ -256,3 +256,70 @@ func TestMarksEndInShortSteps(t *testing.T) {
 		t.Errorf("the node holds %d tombstones after %d reports, want %d and none", got, reports, budget)
 	}
 }
+
+// Both lists are full of absences that have ended, and differ in one. Neither node may keep taking back what it has just dropped.
+func TestFullListsOfAbsencesFallQuiet(t *testing.T) {
+	w := linkedPair(endsDepartures)
+	peers := []*peer{w.admitted(t, 10, 1, wire.Chord), w.admitted(t, 11, 2, wire.Chord)}
+	for i := range uint64(512) {
+		for n, p := range peers {
+			w.steps = 0
+			sendAbsences(p, wire.Absence{Run: wire.Run{Node: 100 + i + uint64(n), Incarnation: 1}, To: epoch, IsFinal: true})
+		}
+	}
+	w.latency = 10 * ms
+	w.idle(peers[0], 10*second)
+	was := w.nodes[1].core.AbsencesVersion()
+	w.idle(peers[0], 10*second)
+	if n := w.nodes[1].core.AbsencesVersion() - was; n > 0 {
+		t.Errorf("the list has changed %d more times", n)
+	}
+}
+
+// After a rollback, a run of an earlier release leaves the stored list as it was, whichever members go missing meanwhile.
+func TestOutdatedListKeepsMarks(t *testing.T) {
+	for _, isOutdated := range []bool{false, true} {
+		t.Run(fmt.Sprint("outdated=", isOutdated), func(t *testing.T) {
+			w, p := settledNode(t, nil)
+			n := &w.nodes[1]
+			n.cfg.StoredAbsences = n.core.StoredAbsences()
+			w.add(1, "k", "v", 0)
+			rec := n.core.Record("k").Clone()
+			rec.Disown(1)
+			rec.From = core.FromBase
+			n.cfg.Stored = []*core.Record{rec}
+			if isOutdated {
+				n.stored++
+			}
+			p.close()
+			w.run(100 * second)
+			w.start(1)
+			p = w.admitted(t, 10, 1, wire.Chord)
+			w.idle(p, 100*second)
+			w.remove(1, "k")
+			w.idle(p, 100*second)
+			if got := n.core.Record("k").IsExposed(); got != isOutdated {
+				t.Errorf("IsExposed = %t, want %t", got, isOutdated)
+			}
+		})
+	}
+}
+
+// The node has seen a timestamp from the future, so its absences last until then. A second one must not pass for the first, which has ended.
+func TestSecondAbsenceBeforeLatestTimestamp(t *testing.T) {
+	w, p := settledNode(t, nil)
+	member := core.Origin{Node: 20, Incarnation: 100}
+	p.send(describedWith(t, w, member, wire.CapAbsences))
+	w.command(1, core.Command{Op: core.OpAdd, Key: "k", Value: "v", Stamp: wire.Stamp{Wall: epoch + hour}})
+	suspicion := syskeys.Suspicion(member.Node, w.nodes[1].core.Record(syskeys.Descriptor(member.Node)).Stamp().Wall)
+	for i := range 2 {
+		w.idle(p, 100*second)
+		w.add(1, suspicion, fmt.Sprint(hour), second)
+		list := openAbsences(t, w, 1).List
+		if len(list) != 1 || list[0].To < epoch+hour {
+			t.Fatalf("after departure %d, the list is %v; want one absence that covers the timestamp", i, list)
+		}
+		list[0].HasEnded = true
+		sendAbsences(p, list[0])
+	}
+}

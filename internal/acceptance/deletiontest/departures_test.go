@@ -273,3 +273,33 @@ func TestAbsenceWithoutWitness(t *testing.T) {
 		w.wantDeleted(a, b, c)
 	})
 }
+
+// The clocks are behind when c goes missing, so the key that it holds seems to have been written after that.
+func TestAbsenceWhileClocksAreBehind(t *testing.T) {
+	const behind = 20 * time.Minute
+	inWorld(t, smallBudget, func(w *world) {
+		a, c := w.pod("a"), w.pod("c")
+		w.start(a, c)
+		time.Sleep(behind)
+		a.put(revoked)
+		w.stop(c, a)
+		a.skew, c.skew = -behind, -behind
+		w.startTogether(time.Second, a, c)
+		time.Sleep(settling)
+		w.stop(c, a)
+		a.skew, c.skew = 0, 0
+		w.start(a)
+		w.deleteAndReturn(a, c)
+	})
+}
+
+// deleteAndReturn makes p delete the revoked key and evict all ordinary tombstones. It then starts absent, which must not bring the key back.
+func (w *world) deleteAndReturn(p, absent *pod) {
+	w.Helper()
+	time.Sleep(settling)
+	p.delete(revoked)
+	time.Sleep(time.Minute)
+	p.overflow()
+	w.start(absent)
+	w.wantDeleted(p, absent)
+}
