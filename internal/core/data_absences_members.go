@@ -138,21 +138,17 @@ func (w *witness) described(id uint64, rec, old *Record) {
 
 // missing notes that the run with the descriptor desc has gone missing, as published at the given wall time.
 func (w *witness) missing(desc *Record, published int64) {
-	w.add(desc, w.absences.timeOf(published), capsOf(desc).Has(wire.CapVolatile))
-}
-
-// missingSinceLastRun is like missing, for an element of w.former. The absence is not volatile even if the member persisted nothing.
-// The member may have been the last to know of another absence, and its next run would not know of that one.
-func (w *witness) missingSinceLastRun(desc *Record) {
-	w.add(desc, w.absences.timeOf(max(w.startedAt, w.absences.wall()-w.store.Blind)), false)
-}
-
-func (w *witness) add(desc *Record, to int64, isVolatile bool) {
+	to := w.absences.timeOf(published)
 	if !capsOf(desc).Has(wire.CapAbsences) {
 		w.absences.raiseFloor(to)
 		return
 	}
-	w.absences.merge(wire.Absence{Run: wire.Run{Node: desc.Node, Incarnation: desc.Incarnation}, To: to, IsVolatile: isVolatile})
+	w.absences.merge(wire.Absence{Run: wire.Run{Node: desc.Node, Incarnation: desc.Incarnation}, To: to})
+}
+
+// missingSinceLastRun is like missing, for an element of w.former.
+func (w *witness) missingSinceLastRun(desc *Record) {
+	w.missing(desc, max(w.startedAt, w.absences.wall()-w.store.Blind))
 }
 
 // doubt keeps all marks for as long as the news of a departure can take to arrive.

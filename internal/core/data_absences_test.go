@@ -158,12 +158,10 @@ func TestNodeEndsItsAbsenceOnceStored(t *testing.T) {
 	for _, tt := range []struct {
 		name                string
 		isOwnRun, isCutOff  bool
-		isVolatile          bool
 		wantFlush, wantKept bool
 	}{
 		{name: "this run", isOwnRun: true, wantFlush: true},
-		{name: "an earlier run without a disk", isVolatile: true, wantFlush: true},
-		{name: "an earlier run with another disk", wantFlush: true, wantKept: true},
+		{name: "an earlier run with another disk or none", wantFlush: true, wantKept: true},
 		{name: "cut off", isOwnRun: true, isCutOff: true, wantKept: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -174,7 +172,7 @@ func TestNodeEndsItsAbsenceOnceStored(t *testing.T) {
 					flushes++
 				}
 			}
-			x := wire.Absence{Run: wire.Run(w.origin(1)), To: epoch + w.now, IsVolatile: tt.isVolatile}
+			x := wire.Absence{Run: wire.Run(w.origin(1)), To: epoch + w.now}
 			if !tt.isOwnRun {
 				x.Incarnation--
 			}

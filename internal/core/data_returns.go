@@ -35,9 +35,10 @@ type returns struct {
 func (r *returns) firstRunOfStore() uint64 { return cmp.Or(r.firstStored, r.firstInc) }
 
 // hasDataOf reports whether this node has all that is left of the data of x, a run of its own ID. Otherwise that run had another
-// disk, which may yet return.
+// disk, which may yet return, or none. A run without a disk may still be running behind a partition, or may have been the last to know of
+// another absence.
 func (r *returns) hasDataOf(x *wire.Absence) bool {
-	return x.IsVolatile || x.Incarnation >= r.firstInc || r.firstStored <= x.Incarnation && x.Incarnation <= r.lastStored
+	return x.Incarnation >= r.firstInc || r.firstStored <= x.Incarnation && x.Incarnation <= r.lastStored
 }
 
 // isBehind reports whether the node has a reason to think that it is missing deletions.

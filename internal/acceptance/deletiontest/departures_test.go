@@ -84,11 +84,14 @@ func TestDeploysLeaveNoTombstones(t *testing.T) {
 			w.crash(p...)
 			w.startTogether(time.Second, p...)
 		}, 0},
-		{"a node without a disk crashes and returns", 3, false, func(w *world, _ int, p []*pod) {
-			w.crash(p[1])
-			time.Sleep(time.Minute)
-			w.start(p[1])
-		}, 0},
+		{"a node without a disk crashes once", 3, false, func(w *world, day int, p []*pod) {
+			if day == 0 {
+				w.crash(p[1])
+				time.Sleep(time.Minute)
+				w.start(p[1])
+			}
+			w.restart(p...)
+		}, 2 * budget},
 		{"a partition heals", 3, false, func(w *world, _ int, p []*pod) {
 			w.isolate(p[1])
 			time.Sleep(time.Minute)
@@ -302,4 +305,45 @@ func (w *world) deleteAndReturn(p, absent *pod) {
 	p.overflow()
 	w.start(absent)
 	w.wantDeleted(p, absent)
+}
+
+// An old process of c still runs on the far side of a partition, while a new one returns.
+func TestReplacedProcessIsStillRunning(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		a, old, next := w.diskless("a"), w.diskless("c"), w.diskless("c2")
+		old.configure = func(c *gossip.Config) { c.NodeID = 7 }
+		next.configure = old.configure
+		w.start(a, old)
+		time.Sleep(settling)
+		a.put(revoked)
+		time.Sleep(time.Second)
+		w.isolate(old)
+		time.Sleep(time.Minute)
+		w.start(next)
+		time.Sleep(settling)
+		a.delete(revoked)
+		time.Sleep(time.Minute)
+		a.overflow()
+		w.net.Heal()
+		w.wantDeleted(a)
+	})
+}
+
+// Node c comes and goes on the far side of a partition. The only witness has no disk, and restarts.
+func TestAbsenceBehindPartition(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		a, b, c := w.pod("a"), w.diskless("b"), w.pod("c")
+		w.start(a, b)
+		time.Sleep(settling)
+		a.put(revoked)
+		time.Sleep(time.Second)
+		w.isolate(a)
+		w.start(c)
+		c.wantServing(revoked)
+		w.stop(c)
+		w.crash(b)
+		w.net.Heal()
+		w.start(b)
+		w.deleteAndReturn(a, c)
+	})
 }
