@@ -49,6 +49,9 @@ func (w *witness) start(remembered uint64) {
 		for _, x := range f.Absences.List {
 			w.absences.merge(x)
 		}
+		if f.Absences.Ack < remembered {
+			w.absences.raiseFloor(w.startedAt) // a later run has not stored its list, as after a rollback
+		}
 	case len(w.cfg.Stored) > 0:
 		w.absences.raiseFloor(w.startedAt) // the entries come from a run that kept no list
 	}
@@ -69,12 +72,12 @@ func (c *Core) StoredAbsences() string {
 		return ""
 	}
 	all := c.absences.open()
-	all.Seq = c.returns.firstRunOfStore()
+	all.Seq, all.Ack = c.returns.firstRunOfStore(), c.inc // in a store, these fields hold the runs that the list accounts for
 	return string(wire.AppendAbsences(nil, &all))
 }
 
-// AbsencesVersion returns a number that grows with each change to the list of absent members.
-func (c *Core) AbsencesVersion() uint64 { return c.absences.version }
+// AbsencesVersion returns a number that grows with each change to the list of absent members, and with the incarnation.
+func (c *Core) AbsencesVersion() uint64 { return c.absences.version + c.inc }
 
 // capsOf returns the capabilities in the descriptor rec, or 0 if it is not one that its node has written.
 func capsOf(rec *Record) wire.Caps { return wire.Caps(descriptorOf(rec).GetCapabilities()) }
@@ -84,6 +87,7 @@ func (w *witness) changed(rec, old *Record) {
 	if !w.cfg.EndsDepartures {
 		return
 	}
+	w.absences.latest = max(w.absences.latest, rec.Stamp().Wall)
 	if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok {
 		w.described(id, rec, old)
 		return
@@ -134,21 +138,17 @@ func (w *witness) described(id uint64, rec, old *Record) {
 
 // missing notes that the run with the descriptor desc has gone missing, as published at the given wall time.
 func (w *witness) missing(desc *Record, published int64) {
-	w.add(desc, w.absences.timeOf(published), capsOf(desc).Has(wire.CapVolatile))
-}
-
-// missingSinceLastRun is like missing, for an element of w.former. The absence is not volatile even if the member persisted nothing.
-// The member may have been the last to know of another absence, and its next run would not know of that one.
-func (w *witness) missingSinceLastRun(desc *Record) {
-	w.add(desc, w.absences.timeOf(max(w.startedAt, w.absences.wall()-w.store.Blind)), false)
-}
-
-func (w *witness) add(desc *Record, to int64, isVolatile bool) {
+	to := w.absences.timeOf(published)
 	if !capsOf(desc).Has(wire.CapAbsences) {
 		w.absences.raiseFloor(to)
 		return
 	}
-	w.absences.merge(wire.Absence{Run: wire.Run{Node: desc.Node, Incarnation: desc.Incarnation}, To: to, IsVolatile: isVolatile})
+	w.absences.merge(wire.Absence{Run: wire.Run{Node: desc.Node, Incarnation: desc.Incarnation}, To: to})
+}
+
+// missingSinceLastRun is like missing, for an element of w.former.
+func (w *witness) missingSinceLastRun(desc *Record) {
+	w.missing(desc, max(w.startedAt, w.absences.wall()-w.store.Blind))
 }
 
 // doubt keeps all marks for as long as the news of a departure can take to arrive.
