@@ -244,3 +244,17 @@ func TestSetAllAppliesTheTTLOfItsKey(t *testing.T) {
 		}
 	})
 }
+
+// A permanent value is older than the TTL of its key, so a copy that took that TTL would be skipped as expired.
+func TestSetAllCopiesPermanentValue(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		session := gossip.NewKey("session", gossip.JSON[string](), &gossip.KeyOptions{TTL: time.Minute})
+		from, to := start(t, config(net, 1)), start(t, config(gossiptest.NewNetwork(nil, nil), 2))
+		nodetest.Must(t, session.For("robot").Put(t.Context(), from, "token", &gossip.WriteOptions{TTL: math.MaxInt64}))
+		pass(2 * time.Minute)
+		nodetest.Must(t, session.SetAll(t.Context(), to, session.ReadFamily(from)))
+		if e, err := to.Explain("session:robot"); err != nil || e.Info.TTL != 0 {
+			t.Errorf("the copy has the TTL %v, %v, want a permanent value", e.Info.TTL, err)
+		}
+	})
+}
