@@ -117,6 +117,7 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 		l.log.Report(transportMistake(err))
 	}
 
+	l.lastRun.Store(last.Incarnation)
 	l.step(core.Input{Kind: core.InStart, Incarnation: last.Incarnation})
 	close(g.restored)
 	l.store.Entries.StartCheckpoints()

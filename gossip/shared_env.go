@@ -32,6 +32,7 @@ type env struct {
 	startedAt     atomic.Int64           // monotonic time from which the TTLs of writes made before Run count; 0 until then
 	joinedAt      atomic.Int64           // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
 	confirmedAt   atomic.Int64           // like joinedAt, but the node must also be ready; never earlier than joinedAt
+	lastRun       atomic.Uint64          // the incarnation that the Store had at the start; 0 if it had none, or until it has been read
 	stopping      atomic.Bool
 	stopped       chan struct{} // closed when the node begins to stop, after stopping is set
 	killed        chan struct{} // closed when the node has stopped without its event loop; see releaseCallers

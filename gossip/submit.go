@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -85,10 +86,19 @@ func (g *Gossip) checkVersion(at time.Time) error {
 // isFarAhead reports whether the time at is more than a day after now, which no time zone explains. Both are in Unix nanoseconds.
 func isFarAhead(at, now int64) bool { return at-now > int64(24*time.Hour) }
 
-// isClockSet reports whether the wall time now may be correct. A machine that has lost its time starts in 1970, or at another fixed
-// date. The incarnation reveals such a date, because it is at least the wall time at the start of each earlier run that is known.
+// isClockSet reports whether the wall time now may be correct. A machine that has lost its time starts at a fixed date, such as 1970
+// or 2000. The stored incarnation reveals even a recent date, because it is at least the wall time at the start of each earlier run.
 func (g *Gossip) isClockSet(now int64) bool {
-	return now >= core.FirstTime && !isFarAhead(int64(g.snapshot.Load().incarnation), now)
+	return now >= earliestTime() && !isFarAhead(int64(g.lastRun.Load()), now)
+}
+
+// earliestTime returns the earliest time that a correct clock can show, in Unix nanoseconds. A real clock cannot show a year that had
+// ended before this code was written. In a simulation, the correct time starts in 2000.
+func earliestTime() int64 {
+	if system.InBubble() {
+		return core.FirstTime
+	}
+	return time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC).UnixNano()
 }
 
 // latestWall returns the later of the node's wall time and its corrected wall time, in Unix nanoseconds. Either may be the true

@@ -120,6 +120,7 @@ func TestNodeWithUnsetClockLoadsItsFile(t *testing.T) {
 				g := nodetest.New(t, plansConfig(net, store, 0))
 				stop := g.Start(t.Context())
 				nodetest.Must(t, g.Put(t.Context(), "plan:ann", []byte("gold"), &gossip.WriteOptions{Version: saved, Stored: true}))
+				pass(time.Second) // Stored does not wait until the node has recorded its run
 				nodetest.Must(t, stop())
 
 				g = start(t, plansConfig(net, store, offset))
@@ -132,6 +133,25 @@ func TestNodeWithUnsetClockLoadsItsFile(t *testing.T) {
 				wantInfo(t, g, "plan:bob", "free")
 			})
 		})
+	}
+}
+
+// A machine without a battery starts at a fixed date, and its node has no Store that would reveal it. The kit's manual clock starts in 2000 too.
+func TestNodeWithUnsetClockAndNoStoreLoadsItsFile(t *testing.T) {
+	saved := time.Date(2026, time.June, 1, 0, 0, 0, 0, time.UTC)
+	for _, shown := range []int{1970, 2000, 2021} {
+		cfg := config(gossiptest.NewNetwork(nil, nil), 1)
+		cfg.Clock = gossiptest.NewClock(time.Date(shown, time.January, 1, 0, 0, 0, 0, time.UTC))
+		g := start(t, cfg)
+		if err := g.AddInfos(t.Context(), maps.All(map[string]gossip.Info{"plan:ann": {Value: []byte("gold"), Stamp: saved}})); err != nil {
+			t.Fatalf("in %d, AddInfos = %v, want nil", shown, err)
+		}
+		for _, older := range []time.Time{saved.Add(-time.Hour), time.Unix(1, 0)} {
+			if err := g.Put(t.Context(), "plan:ann", []byte("free"), &gossip.WriteOptions{Version: older}); err != nil {
+				t.Errorf("in %d, Put with the older version %v = %v, want nil", shown, older, err)
+			}
+		}
+		wantInfo(t, g, "plan:ann", "gold")
 	}
 }
 

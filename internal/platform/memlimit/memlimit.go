@@ -5,9 +5,10 @@ package memlimit
 import (
 	"math"
 	"runtime/debug"
-	"time"
 
 	auto "github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 )
 
 // Least is the lowest limit of the Go runtime that counts, in bytes. No node runs in less, so a lower limit is a way to make
@@ -63,7 +64,7 @@ func OfMachine() Limit {
 // In a synctest bubble it returns no limit, because a simulation must run the same way on every machine. That also covers
 // a simulated node whose clock and transport are not the test kit's.
 func OfSystem() Limit {
-	if now := time.Now(); now == now.Round(0) { // only in a bubble does the time have no monotonic reading
+	if system.InBubble() {
 		return Limit{}
 	}
 	cgroup, _ := OfCgroup()

@@ -1,4 +1,4 @@
-// Package system hides differences between operating systems in file locking and socket error codes.
+// Package system hides differences between operating systems in file locking and socket error codes, and detects simulated time.
 package system
 
 import (
