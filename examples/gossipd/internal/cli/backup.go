@@ -86,7 +86,7 @@ unless this node has all of the data (see "gossipd check"), because any missing 
 --overwrite restores deleted keys and also replaces newer values. If you edit a line by hand, remove its "written"
 field, so that the value is treated as a new write.
 
-An import restores the bans in the backup, except a ban of this node. No flag restores a ban that has been lifted.
+An import restores the bans in the backup, except a ban of this node. No flag restores a ban that this cluster has lifted.
 
 A write time in the future causes a warning. If it is less than a day ahead, the key ignores imports with correct times
 until then, unless you reset it with "gossipd put --repair". If it is further ahead, the key loses that time, and is
