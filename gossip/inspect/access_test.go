@@ -53,6 +53,9 @@ func TestOnlyPrivateAndAllowedClientsSeeEntries(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		n := startWithSecrets(t, net)
 		descriptor := gossip.MakeNodeIDKey(n.GetNodeID())
+		cutOff, _ := start(t, net, 2)
+		add(t, cutOff, "session:s3cr3t-key", "s3cr3t-value")
+		pass(5 * time.Second)
 		isAdmin := func(r *http.Request) bool { return r.Header.Get("User") == "admin" }
 		remote := func(r *http.Request) { r.RemoteAddr = "192.0.2.1:5000" }
 		local := func(*http.Request) {}
@@ -73,6 +76,10 @@ func TestOnlyPrivateAndAllowedClientsSeeEntries(t *testing.T) {
 			{name: "allowed", opts: &inspect.Options{Allow: allowAll}, change: remote},
 			{name: "default, from this machine or its proxy", change: local, remedy: turnOn},
 			{name: "default, from another machine", change: remote, remedy: turnOn},
+			{name: "not allowed, with all views", change: local, remedy: turnOn, opts: &inspect.Options{
+				Allow: isAdmin, History: new(inspect.History), Nodes: func() []*gossip.Gossip { return []*gossip.Gossip{n.Gossip, cutOff} },
+				Actions: []inspect.Action{{Name: "s3cr3t-key", Each: true}, {Name: "s3cr3t-value"}},
+			}},
 			{name: "not allowed", opts: &inspect.Options{Allow: isAdmin}, change: local, remedy: turnOn},
 			{name: "DNS rebinding", opts: private, change: rebound, remedy: goDirect},
 			{name: "DNS rebinding with Allow", opts: &inspect.Options{Private: true, Allow: allowAll}, change: rebound, remedy: goDirect},
@@ -116,6 +123,20 @@ func TestOnlyPrivateAndAllowedClientsSeeEntries(t *testing.T) {
 					t.Errorf("%s: GET %s tells a right guess from a wrong one: %t, want %t", c.name, guess[0], differs, sees)
 				}
 			}
+		}
+	})
+}
+
+// A permissive CORS policy would let the other site read the page that explains the refusal.
+func TestRejectedFormOfAnotherSiteShowsNoEntries(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		h := inspect.Handler(startWithSecrets(t, net).Gossip, &inspect.Options{Allow: allowAll})
+		r, w := localRequest("/?key=cart"), httptest.NewRecorder()
+		r.Method = http.MethodPost
+		r.Header.Set("Origin", "https://other.example")
+		h.ServeHTTP(w, r)
+		if shows := strings.Contains(w.Body.String(), "s3cr3t"); w.Code != http.StatusForbidden || shows {
+			t.Errorf("status %d, and shows entries: %t, want 403 and false", w.Code, shows)
 		}
 	})
 }

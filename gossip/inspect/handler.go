@@ -119,6 +119,9 @@ func (h *handler) forClient(r *http.Request) *handler {
 	c := *h
 	const hidden = "Keys, values and the text of errors are hidden"
 	foreign := h.checkPrivate(r)
+	if foreign == nil && r.Method == http.MethodPost { // the response to a rejected form is a page too
+		foreign = h.guard.CheckOrigin(r)
+	}
 	c.isAllowed = foreign == nil && h.allow(r)
 	switch {
 	case foreign != nil:

@@ -66,7 +66,10 @@ func translatePage(h http.Handler, sections func(*http.Request) []byte) http.Han
 		h.ServeHTTP(page, r)
 
 		const entries = `<section id="infos"`
-		added := append(sections(r), entries...)
+		added := []byte(entries)
+		if page.status != http.StatusForbidden { // another origin must not see the names of rooms and tenants
+			added = append(sections(r), entries...)
+		}
 		translate := func(page []byte) []byte { return bytes.Replace(translateHTML(page), []byte(entries), added, 1) }
 		text := page.body.Bytes()
 		if w.Header().Get("Content-Encoding") == "gzip" {

@@ -80,6 +80,9 @@ func TestProxy(t *testing.T) {
 			if w.Code != want || method == http.MethodPost && !strings.Contains(w.Body.String(), c.text) {
 				t.Errorf("%s for %s from %s: status %d, want %d and %q in %.300q", method, c.host, c.origin, w.Code, want, c.text, w.Body)
 			}
+			if want == http.StatusForbidden && strings.Contains(w.Body.String(), ">color<") { // the first case has written that key
+				t.Errorf("%s for %s from %s: the refusal shows the entries", method, c.host, c.origin)
+			}
 		}
 		for _, path := range []string{"/infos.json", "/v1/infos"} {
 			r, w := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
