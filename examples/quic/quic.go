@@ -13,6 +13,7 @@
 package quic
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -96,7 +97,11 @@ func listen(address string, config *tls.Config, advertise string) (*Transport, e
 		advertise = socket.LocalAddr().String()
 	}
 	t := &Transport{socket: socket, quic: &quic.Transport{Conn: socket}, tls: withProtocol(config)}
-	l, err := newListener(t.quic, t.tls)
+	accepting := t.tls
+	if !local.IP.IsLoopback() {
+		accepting = requireClients(accepting)
+	}
+	l, err := newListener(t.quic, accepting)
 	if err != nil {
 		return nil, errors.Join(err, t.release())
 	}
@@ -114,6 +119,32 @@ func listen(address string, config *tls.Config, advertise string) (*Transport, e
 func verifiesClients(c *tls.Config) bool {
 	return c.ClientAuth == tls.RequireAndVerifyClientCert || c.GetConfigForClient != nil ||
 		c.ClientAuth != tls.NoClientCert && (c.VerifyConnection != nil || c.VerifyPeerCertificate != nil)
+}
+
+// requireClients returns a configuration like config that admits no client without verifying its certificate, whatever
+// GetConfigForClient returns.
+func requireClients(config *tls.Config) *tls.Config {
+	c := config.Clone()
+	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (chosen *tls.Config, err error) {
+		if config.GetConfigForClient != nil {
+			if chosen, err = config.GetConfigForClient(hello); err != nil {
+				return nil, err
+			}
+		}
+		chosen = cmp.Or(chosen, config).Clone()
+		chosen.GetConfigForClient = nil
+		switch chosen.ClientAuth {
+		case tls.RequestClientCert:
+			chosen.ClientAuth = tls.RequireAnyClientCert
+		case tls.VerifyClientCertIfGiven:
+			chosen.ClientAuth = tls.RequireAndVerifyClientCert
+		}
+		if !verifiesClients(chosen) {
+			return nil, errors.New("the TLS configuration for this client does not verify it: set ClientCAs, and tls.RequireAndVerifyClientCert")
+		}
+		return chosen, nil
+	}
+	return c
 }
 
 func quicConfig() *quic.Config {

@@ -156,6 +156,26 @@ func TestMeter(t *testing.T) {
 	}
 }
 
+func TestChosenConfigMustVerifyClients(t *testing.T) {
+	ca := newAuthority(t)
+	for auth, isAdmitted := range map[tls.ClientAuthType]bool{
+		tls.NoClientCert: false, tls.RequireAnyClientCert: false, tls.RequireAndVerifyClientCert: true,
+	} {
+		config, chosen := ca.load(t, "node"), ca.load(t, "node")
+		chosen.ClientAuth = auth
+		config.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return chosen, nil }
+		server, err := quic.Listen(":0", config, &quic.Options{Advertise: "127.0.0.1:1"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer server.Close()
+		near := &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: server.Port()}
+		if _, err := listen(t, ca.load(t, "peer")).Dial(t.Context(), transport.MakeAddr("udp", near.String())); (err == nil) != isAdmitted {
+			t.Errorf("with %v, Dial = %v, want a link: %t", auth, err, isAdmitted)
+		}
+	}
+}
+
 func TestListenNeedsClientCertificates(t *testing.T) {
 	config := newAuthority(t).load(t, "node")
 	config.ClientAuth, config.GetConfigForClient = tls.NoClientCert, nil

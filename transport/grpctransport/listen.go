@@ -5,9 +5,11 @@ import (
 	"fmt"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb/gossipgrpc"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -19,8 +21,8 @@ import (
 //
 // Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
 // transport.Keyring or transport.LoadTLS, or Options.ServerCredentials. Otherwise the error wraps gossip.ErrConfig, unless
-// Options.AllowPlaintext is set. The same applies to an Options.Listener of any type whose Addr is a host and
-// port beyond loopback.
+// Options.AllowPlaintext is set. The same applies to an Options.Listener of any type whose Addr names a host
+// beyond loopback.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -40,8 +42,12 @@ func listen(address string, opts *Options) (*Transport, error) {
 		return nil, err
 	}
 	o.Listener, o.Advertise = listener, choice.Addr
+	needsCertificate := !o.AllowPlaintext && endpoint.IsExposed(listener.Addr())
+	if needsCertificate && o.TLS != nil {
+		o.ServerCredentials = credentials.NewTLS(guard.TLS(endpoint.RequireClients(endpoint.AcceptTLS(o.TLS))))
+	}
 	t := newTransport(o)
-	t.needsCertificate = opts.hasSecureCredentials() && endpoint.IsExposed(listener.Addr())
+	t.needsCertificate = needsCertificate
 	t.server = newServer(o, t.refused, func(err error) { t.report(t.Addr(), err) })
 	t.register(t.server.grpc)
 	t.work.Go(func() { t.shutdown(t.server.grpc.Serve(t.server.listener)) })

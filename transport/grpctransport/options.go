@@ -165,8 +165,8 @@ func (o *Options) checkListen(address string) error {
 		endpoint.CheckAdvertised(o.Advertise), credsErr, plaintextErr)
 }
 
-// hasSecureCredentials reports whether ServerCredentials is secure. o may be nil.
-func (o *Options) hasSecureCredentials() bool { return o != nil && isSecure(o.ServerCredentials) }
+// hasSecureCredentials reports whether ServerCredentials is secure.
+func (o *Options) hasSecureCredentials() bool { return isSecure(o.ServerCredentials) }
 
 // isSecure reports whether c is anything other than nil or insecure.NewCredentials().
 func isSecure(c credentials.TransportCredentials) bool {

@@ -33,7 +33,7 @@ type Transport struct {
 	stop     sync.Once
 	work     sync.WaitGroup // counts open client connections and running handlers
 
-	needsCertificate bool // the server that Listen started is exposed, and relies on Options.ServerCredentials
+	needsCertificate bool // the server that Listen started is exposed, and Options.AllowPlaintext is not set
 
 	mu      sync.Mutex         // guards the fields below
 	links   map[*link]struct{} // all open links; nil once the transport is closed

@@ -89,6 +89,14 @@ func TestListenChecksArguments(t *testing.T) {
 	}
 }
 
+func TestInboxNeedsNoCredentialsOnAnyNetwork(t *testing.T) {
+	bubble(t, "ws", func(t *testing.T) {
+		tr, err := msgtransport.Listen(t.Context(), transport.MakeAddr("ws", "n"), newBus(1, faults{}).broker(), nil)
+		check(t, err)
+		check(t, tr.Close())
+	})
+}
+
 // TestListenFails also checks, through the bubble, that no goroutine is left.
 func TestListenFails(t *testing.T) {
 	errTooLarge := errors.New("maximum payload exceeded")

@@ -87,8 +87,9 @@ func (e *endpoint) deadline(t time.Time) instant {
 	return t.Sub(e.epoch)
 }
 
-// Addr implements [net.Listener].
-func (e *endpoint) Addr() net.Addr { return e.addr }
+// Addr implements [net.Listener]. It omits the application's name for the network, because with a name such as "ws",
+// streamtransport would take the inbox for a host, and ask for credentials.
+func (e *endpoint) Addr() net.Addr { return transport.MakeAddr("inbox", e.addr.String()) }
 
 // Accept implements [net.Listener]. It also returns the notices, after which streamtransport calls it again.
 func (e *endpoint) Accept() (net.Conn, error) {

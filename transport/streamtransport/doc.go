@@ -54,7 +54,7 @@
 //   - A Dialer that pools connections, as with a stream multiplexer, sends the keepalives that the method Dial of
 //     [transport.Transport] describes.
 //
-// If the listener's Addr is a host and port beyond loopback, and its connections authenticate their clients without Options.TLS,
+// If the listener's Addr names a host beyond loopback, and its connections authenticate their clients without Options.TLS,
 // set Options.AllowPlaintext.
 //
 // # Limits

@@ -67,7 +67,7 @@ var (
 //
 // Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
 // transport.Keyring or transport.LoadTLS. Otherwise the error wraps gossip.ErrConfig, unless Options.AllowPlaintext is
-// set. The same applies to an Options.Listener of any type whose Addr is a host and port beyond loopback.
+// set. The same applies to an Options.Listener of any type whose Addr names a host beyond loopback.
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -93,7 +93,11 @@ func listen(address string, opts *Options) (*Transport, error) {
 	o.Listener, o.Advertise = listener, choice.Addr
 	t := &Transport{opts: o, doubt: choice.Doubt, accepted: make(chan *link, backlog), conns: make(map[net.Conn]struct{})}
 	if o.TLS != nil {
-		t.acceptTLS = guard.TLS(endpoint.AcceptTLS(o.TLS))
+		config := endpoint.AcceptTLS(o.TLS)
+		if !o.AllowPlaintext && endpoint.IsExposed(listener.Addr()) {
+			config = endpoint.RequireClients(config)
+		}
+		t.acceptTLS = guard.TLS(config)
 	}
 	t.closing, t.cancel = context.WithCancel(context.Background())
 	t.work.Go(t.serve)

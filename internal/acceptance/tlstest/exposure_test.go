@@ -119,6 +119,57 @@ func TestTLSMustVerifyClients(t *testing.T) {
 	}
 }
 
+// TestCallbacksCannotAdmitUnverifiedClients covers the configurations that Listen accepts because of their callbacks.
+func TestCallbacksCannotAdmitUnverifiedClients(t *testing.T) {
+	ca := testca.New(t)
+	mutual, member := ca.Mutual(t, testca.Named("a")), anyServer(ca.Issue(t, testca.Named("b")))
+	stranger := anyServer(testca.New(t).Issue(t, testca.Named("b")))
+	choosing := func(base tls.ClientAuthType, chosen *tls.Config) *tls.Config {
+		c := withClientAuth(mutual, base)
+		c.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return chosen, nil }
+		return c
+	}
+	audited := withClientAuth(mutual, tls.VerifyClientCertIfGiven)
+	audited.VerifyConnection = func(tls.ConnectionState) error { return nil }
+	const far, near = "192.0.2.1:7946", "127.0.0.1:7946"
+	for _, tt := range []struct {
+		name, address  string
+		server, client *tls.Config
+		isAdmitted     bool
+	}{
+		{"chosen mutual", far, choosing(tls.NoClientCert, mutual), member, true},
+		{"none chosen, mutual", far, choosing(tls.RequireAndVerifyClientCert, nil), member, true},
+		{"optional certificate", far, audited, member, true},
+		{"loopback", near, choosing(tls.NoClientCert, nil), anyServer(), true},
+		{"none chosen, server only", far, choosing(tls.NoClientCert, nil), anyServer(), false},
+		{"chosen server only", far, choosing(tls.RequireAndVerifyClientCert, withClientAuth(mutual, tls.NoClientCert)), anyServer(), false},
+		{"chosen any certificate", far, choosing(tls.NoClientCert, withClientAuth(mutual, tls.RequireAnyClientCert)), stranger, false},
+		{"optional certificate is missing", far, audited, anyServer(), false},
+	} {
+		for kind, listen := range map[string]func(l net.Listener, at transport.Addr, accept, dial *tls.Config) (transport.Transport, error){
+			"stream": func(l net.Listener, at transport.Addr, accept, dial *tls.Config) (transport.Transport, error) {
+				return streamtransport.Listen("", &streamtransport.Options{Listener: l, Advertise: at, TLS: accept, DialTLS: dial})
+			},
+			"gRPC": func(l net.Listener, at transport.Addr, accept, dial *tls.Config) (transport.Transport, error) {
+				return grpctransport.Listen("", &grpctransport.Options{Listener: l, Advertise: at, TLS: accept, DialTLS: dial})
+			},
+		} {
+			open := func(address string, accept, dial *tls.Config) transport.Transport {
+				l, err := net.Listen("tcp", "127.0.0.1:0")
+				nodetest.Must(t, err)
+				tr, err := listen(relabeled{l, otherAddr{"tcp", address}}, transport.MakeAddr("tcp", l.Addr().String()), accept, dial)
+				nodetest.Must(t, err)
+				t.Cleanup(func() { tr.Close() })
+				return tr
+			}
+			server, client := open(tt.address, tt.server, member), open(near, withClientAuth(mutual, tls.NoClientCert), tt.client)
+			if _, err := client.Dial(t.Context(), server.Addr()); (err == nil) != tt.isAdmitted {
+				t.Errorf("%s, %s: Dial = %v, want a link: %t", kind, tt.name, err, tt.isAdmitted)
+			}
+		}
+	}
+}
+
 func TestGRPCCredentialsMustBeSecure(t *testing.T) {
 	listen := func(c credentials.TransportCredentials, allowPlaintext bool) (*grpctransport.Transport, error) {
 		return grpctransport.Listen(":0", &grpctransport.Options{
@@ -171,12 +222,19 @@ func TestListenerOfTheApplication(t *testing.T) {
 			tr, err = listen(wrap(open("127.0.0.1:0")), false)
 			wantRefusal(t, name+" on loopback behind "+kind, tr, err)
 		}
-		for _, addr := range []net.Addr{&net.UDPAddr{Port: 7946}, otherAddr{"tcp", ":7946"}, transport.MakeAddr("http", "node-1:80")} {
+		for _, addr := range []net.Addr{
+			&net.UDPAddr{Port: 7946}, otherAddr{"tcp", ":7946"}, otherAddr{"tcp", "node-1:http"}, otherAddr{"tunnel", "https://node-1.example"},
+			transport.MakeAddr("http", "node-1:80"), transport.MakeAddr("http", "node-1"), transport.MakeAddr("ws", "//node-1:8080/gossip"),
+		} {
 			tr, err = listen(relabeled{open("127.0.0.1:0"), addr}, false)
 			wantRefusal(t, name+" at "+addr.String(), tr, err, "AllowPlaintext")
 		}
-		tr, err = listen(relabeled{open("127.0.0.1:0"), transport.MakeAddr("broker", "node-1")}, false)
-		wantRefusal(t, name+" at an inbox", tr, err)
+		for _, addr := range []net.Addr{
+			transport.MakeAddr("pipe", "node-1"), transport.MakeAddr("http", "localhost"), transport.MakeAddr("ws", "//[::1]:8080/gossip"),
+		} {
+			tr, err = listen(relabeled{open("127.0.0.1:0"), addr}, false)
+			wantRefusal(t, name+" at "+addr.String(), tr, err)
+		}
 	}
 }
 

@@ -1,11 +1,14 @@
 package endpoint
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"strconv"
+	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/plugin"
 )
@@ -46,16 +49,56 @@ func verifiesClients(c *tls.Config) bool {
 		c.GetConfigForClient != nil && !isLoaded
 }
 
+// RequireClients returns a configuration like config for a listener that needs credentials. It completes [CheckClients], which
+// cannot know what GetConfigForClient will return, or whether a callback accepts a client without a certificate. The result
+// makes an optional certificate mandatory, and fails the handshake if nothing would verify that certificate.
+func RequireClients(config *tls.Config) *tls.Config {
+	c := config.Clone()
+	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (chosen *tls.Config, err error) {
+		if config.GetConfigForClient != nil {
+			if chosen, err = config.GetConfigForClient(hello); err != nil {
+				return nil, err
+			}
+		}
+		chosen = cmp.Or(chosen, config).Clone()
+		chosen.GetConfigForClient = nil // package tls does not call it again
+		switch chosen.ClientAuth {
+		case tls.RequestClientCert:
+			chosen.ClientAuth = tls.RequireAnyClientCert
+		case tls.VerifyClientCertIfGiven:
+			chosen.ClientAuth = tls.RequireAndVerifyClientCert
+		}
+		if !verifiesClients(chosen) {
+			return nil, fmt.Errorf("%w: let GetConfigForClient return a configuration with ClientCAs and "+
+				"tls.RequireAndVerifyClientCert, or set AllowPlaintext if you trust everyone on the network", ErrAnyClient)
+		}
+		return chosen, nil
+	}
+	return c
+}
+
 // IsExposed reports whether other machines may be able to connect to a listener with the given address. The type of the
 // listener does not count, because a wrapper may only limit or count the connections.
 //
-// Only a host with a port can be exposed, whatever the name of its network. Any other address is that of a pipe, a simulation
-// or an inbox on a broker, each of which has its own guard.
+// An address can be exposed if it names a host: it is a URL, has a port, or belongs to an Internet protocol. Any other address
+// is that of a pipe, a simulation or an inbox on a broker, each of which has its own guard.
 func IsExposed(a net.Addr) bool {
 	if a == nil {
 		return true
 	}
-	_, port, _ := net.SplitHostPort(a.String())
-	_, err := strconv.ParseUint(port, 10, 32)
-	return err == nil && !IsLocalOnly(a.Network(), a.String())
+	network, address := a.Network(), a.String()
+	host, port, err := net.SplitHostPort(address)
+	if err != nil {
+		host = address
+	}
+	_, err = strconv.ParseUint(port, 10, 32)
+	namesHost := err == nil
+	switch strings.TrimRight(network, "46") {
+	case "tcp", "udp", "http", "https", "ws", "wss":
+		namesHost = true
+	}
+	if u, err := url.Parse(address); err == nil && u.Host != "" {
+		host, namesHost = u.Hostname(), true
+	}
+	return namesHost && !IsLocalOnly(network, net.JoinHostPort(host, "0"))
 }
