@@ -52,6 +52,9 @@ type bridge struct {
 	casts  *broadcaster // nil if the application has no Delegate
 	list   *ml.Memberlist
 
+	needsKey    bool      // other machines may reach the member, and Options.Configure has not set AllowPlaintext
+	explainOnce sync.Once // logs why Memberlist.Grapevine returns nil
+
 	current atomic.Pointer[session] // the latest session, which may have stopped
 	sending chan struct{}           // holds a value for each best-effort message that is on its way to a native member
 	cancel  context.CancelFunc
@@ -85,7 +88,7 @@ func createBridge(conf *Config, opts *Options) (_ *Memberlist, err error) {
 			}
 		}()
 	}
-	b.conf = *conf
+	b.conf, b.needsKey = *conf, isReachable(conf)
 	b.conf.Transport = network
 
 	ctx, cancel := context.WithCancel(context.Background())

@@ -226,7 +226,11 @@ func TestOccasionalRebroadcastsAndReplies(t *testing.T) {
 }
 
 func TestSmallClusterNoticesChangedCopies(t *testing.T) {
-	steadyTraffic(t, "bbbb", reencodes, func(c *cluster, messages []string) {
+	configure := func(m *member) {
+		allowsPlaintext(m)
+		reencodes(m)
+	}
+	steadyTraffic(t, "bbbb", configure, func(c *cluster, messages []string) {
 		if n := c.App(0).list.Grapevine().Stats().InfosTaken; n > uint64(len(messages)) {
 			c.s.Errorf("Grapevine has carried %d entries for %d broadcasts", n, len(messages))
 		}
@@ -502,6 +506,7 @@ func TestDirectMessages(t *testing.T) {
 func TestFullReceiver(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		c := formCluster(s, "bb", func(m *member) {
+			allowsPlaintext(m)
 			if m.index == 1 {
 				m.opts.Configure = func(c *grapevine.Config) {
 					c.Configure = func(c *gossip.Config) { c.Limits.Infos = 100 }

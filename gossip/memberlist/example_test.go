@@ -46,6 +46,21 @@ func Example() {
 	// on
 }
 
+// On a network that it trusts, a program can use the node of a bridge that has no key.
+func ExampleMemberlist_Grapevine() {
+	conf := memberlist.DefaultLANConfig()
+	list, err := memberlist.CreateWithOptions(conf, &memberlist.Options{
+		Configure: func(c *grapevine.Config) { c.AllowPlaintext = true },
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer list.Shutdown()
+	if node := list.Grapevine(); node != nil { // nil after a rollback with GRAPEVINE_MODE
+		fmt.Println(len(node.Members()), "member")
+	}
+}
+
 // An update is a broadcast that each member changes before it rebroadcasts it.
 type update struct {
 	Origin, Key, Value string

@@ -15,7 +15,15 @@ import (
 // keyPoll is how often an idle bridge reads the application's keyring, which does not report changes.
 const keyPoll = time.Second
 
-var errKeyAdded = errors.New("the keyring has received its first key, but the Grapevine node started without encryption")
+var (
+	errKeyAdded = errors.New("the keyring has received its first key, but the Grapevine node started without encryption")
+
+	// errOpen is the reason for which a bridge withholds its node from the application.
+	errOpen = errors.New("anyone who can connect could read and write all entries, because this member accepts plaintext, and " +
+		"has its own Transport or a BindAddr that is not a loopback IP address: give memberlist's Config a SecretKey, and leave " +
+		"GossipVerifyIncoming and GossipVerifyOutgoing on; or, if you trust everyone on the network, call memberlist.CreateWithOptions(conf, " +
+		"&memberlist.Options{Configure: func(c *grapevine.Config) { c.AllowPlaintext = true }})")
+)
 
 // keys mirrors the application's keyring in Grapevine's. It is safe for concurrent use.
 type keys struct {
@@ -52,7 +60,8 @@ func newKeys(conf *Config) (k *keys, err error) {
 }
 
 // secure adds the keys to opts. A link carries data both ways, so it may be in plaintext only if memberlist would both
-// send and accept plaintext. Without keys, memberlist admits everyone on the same port, and so does the bridge.
+// send and accept plaintext. Without keys, memberlist admits everyone on the same port, and so does the bridge. It then
+// carries only what memberlist would, unless the application has accepted the risk; see session.isWithheld.
 func (k *keys) secure(opts *streamtransport.Options) {
 	opts.AllowPlaintext = true
 	if k.ring != nil {

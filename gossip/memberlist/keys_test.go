@@ -2,13 +2,18 @@ package memberlist_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/memberlist"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
@@ -24,6 +29,106 @@ func (c *cluster) isVisible(msg string) bool {
 	})()
 	c.wantDelivered(5*time.Second, c.App(0).broadcast(msg))
 	return isSeen.Load()
+}
+
+// allowsPlaintext gives a test access to the node of a bridge without a key.
+func allowsPlaintext(m *member) {
+	m.opts.Configure = func(c *grapevine.Config) { c.AllowPlaintext = true }
+}
+
+func TestEntriesNeedKeyOrAllowPlaintext(t *testing.T) {
+	everywhere := func(c *memberlist.Config) { c.BindAddr, c.AdvertiseAddr = "0.0.0.0", "127.0.0.1" }
+	withKey := func(in, out bool) func(*memberlist.Config) {
+		return func(c *memberlist.Config) {
+			everywhere(c)
+			c.SecretKey, c.GossipVerifyIncoming, c.GossipVerifyOutgoing = key(1), in, out
+		}
+	}
+	for _, tt := range []struct {
+		name                   string
+		change                 func(*memberlist.Config)
+		allowPlaintext, isOpen bool
+	}{
+		{name: "loopback", change: func(*memberlist.Config) {}},
+		{name: "mock network", change: func(c *memberlist.Config) { c.Transport = new(memberlist.MockNetwork).NewTransport("a") }},
+		{name: "key", change: withKey(true, true)},
+		{name: "key for outgoing traffic", change: withKey(false, true)},
+		{name: "AllowPlaintext", change: everywhere, allowPlaintext: true},
+		{name: "all interfaces", change: everywhere, isOpen: true},
+		{name: "optional key", change: withKey(false, false), isOpen: true},
+		// memberlist listens on all interfaces if BindAddr is not an IP address.
+		{name: "localhost", change: func(c *memberlist.Config) { c.BindAddr, c.AdvertiseAddr = "localhost", "127.0.0.1" }, isOpen: true},
+	} {
+		var hasRunSetup bool
+		for use, configure := range map[string]func(*grapevine.Config){
+			"Setup": func(c *grapevine.Config) {
+				c.Setup = func(*grapevine.Node) error { hasRunSetup = true; return nil }
+			},
+			"Dir":          func(c *grapevine.Config) { c.Dir = t.TempDir() },
+			"Store":        func(c *grapevine.Config) { c.Store = new(storage.Memory) },
+			"nested Store": func(c *grapevine.Config) { c.Configure = func(c *gossip.Config) { c.Store = new(storage.Memory) } },
+			"settings":     func(c *grapevine.Config) { c.Zone, c.Configure = "a", func(c *gossip.Config) { c.MaxPeers = 5 } },
+		} {
+			conf := loopback("a")
+			tt.change(conf)
+			l, err := memberlist.CreateWithOptions(conf, &memberlist.Options{Configure: func(c *grapevine.Config) {
+				c.AllowPlaintext = tt.allowPlaintext
+				configure(c)
+			}})
+			if tt.isOpen && use != "settings" {
+				if !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), "c.AllowPlaintext = true") {
+					t.Errorf("%s, %s: CreateWithOptions = %v, want %v with the remedy", tt.name, use, err, gossip.ErrConfig)
+				}
+			} else if err != nil {
+				t.Errorf("%s, %s: %v", tt.name, use, err)
+			}
+			if err != nil {
+				continue
+			}
+			if got := l.Grapevine() == nil; got != tt.isOpen {
+				t.Errorf("%s, %s: Grapevine() is nil: %t, want %t", tt.name, use, got, tt.isOpen)
+			}
+			if err := l.Shutdown(); err != nil {
+				t.Error(err)
+			}
+		}
+		if hasRunSetup == tt.isOpen {
+			t.Errorf("%s: Setup has run: %t, want %t", tt.name, hasRunSetup, !tt.isOpen)
+		}
+	}
+}
+
+func TestBridgeWithoutKeyOnlyWithholdsItsNode(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := formCluster(s, "bbn", nil)
+		for range 2 {
+			if c.App(0).list.Grapevine() != nil {
+				s.Error("Grapevine returns a node whose entries anyone can read")
+			}
+			s.RunFor(2 * time.Minute)
+		}
+		if n := strings.Count(c.App(0).logged(), "c.AllowPlaintext = true"); n != 1 || strings.Contains(c.App(1).logged(), "AllowPlaintext") {
+			s.Errorf("want the remedy once, and only in the first log:\n%s\n%s", c.App(0).logged(), c.App(1).logged())
+		}
+		c.wantDelivered(5*time.Second, c.App(0).broadcast("from a bridge"), c.App(2).broadcast("from a native member"))
+	})
+}
+
+func TestAllowPlaintextDoesNotWeakenKey(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, "bb", func(m *member) {
+			allowsPlaintext(m)
+			if m.index == 0 {
+				m.conf.SecretKey = key(1)
+			}
+		})
+		s.RunFor(time.Second)
+		ctx, cancel := context.WithTimeout(s.Context(), 30*time.Second)
+		defer cancel()
+		if _, err := c.App(1).list.Grapevine().Join(ctx, address(0)); err == nil {
+			s.Error("a node without the key has joined")
+		}
+	})
 }
 
 // memberlist turns on encryption in three rolling restarts. The bridges must stay linked throughout.
@@ -86,6 +191,9 @@ func TestFirstKeyAfterStart(t *testing.T) {
 		c.settle(time.Minute)
 		if c.isVisible("another secret") {
 			s.Error("the next node has sent a broadcast in plaintext")
+		}
+		if c.App(0).list.Grapevine() == nil {
+			s.Error("Grapevine withholds the next node, although it has a key")
 		}
 	})
 }

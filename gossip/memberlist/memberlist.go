@@ -30,6 +30,10 @@ type Options struct {
 	// Configure, if not nil, is called with the configuration of a bridge's Grapevine node, to set fields such as Dir,
 	// Persist, Zone, Setup and Logger. The node's identity, metadata, network and seeds come from memberlist, and
 	// setting them is an error. Setup is called again for each node that replaces a stopped one.
+	//
+	// If [Memberlist.Grapevine] would return nil for lack of a key, setting Setup, Dir or Store is an error that wraps
+	// gossip.ErrConfig. Set AllowPlaintext if you trust everyone on the network. On a bridge, that field only permits the use
+	// of the node; memberlist's settings decide which links are encrypted.
 	Configure func(*grapevine.Config)
 
 	// BroadcastID, if not nil, identifies the application's broadcasts, so that the bridge need not guess which of them only
@@ -90,6 +94,11 @@ func createLegacy(conf *Config) (*Memberlist, error) {
 // Grapevine returns the bridge's Grapevine node, or nil if the member has started without one, as in [ModeMemberlist].
 // The node's entries, calls and events do not reach the members that [Memberlist.Legacy] lists.
 //
+// Grapevine also returns nil, and logs the reason once, if anyone could read the node's entries. That is the case if the member
+// accepts plaintext and other machines may reach it, unless [Options.Configure] sets AllowPlaintext. A member accepts plaintext if
+// it has no key, or if both GossipVerifyIncoming and GossipVerifyOutgoing are off. It is out of reach only if its Transport is a
+// [MockTransport], or if it has no Transport and its BindAddr is a loopback IP address.
+//
 // The Memberlist owns the node and its descriptor, so use UpdateNode instead of SetMeta, and Leave and Shutdown instead of
 // Close. If the node stops, its Done channel is closed, and the member carries on with memberlist. Unless the application
 // has closed the node, the bridge then tries to start another one, which later calls return.
@@ -97,8 +106,13 @@ func (m *Memberlist) Grapevine() *grapevine.Node {
 	if m.bridge == nil {
 		return nil
 	}
+	s := m.bridge.current.Load()
+	if s.isWithheld {
+		m.bridge.explainOnce.Do(func() { m.bridge.log.warn("Grapevine() returns nil: %v", errOpen) })
+		return nil
+	}
 	m.bridge.isExposed.Store(true)
-	return m.bridge.node()
+	return s.node
 }
 
 // Legacy returns the sorted names of the members that this member does not reach through Grapevine. Those are the members

@@ -141,6 +141,7 @@ func TestBridgesHealAfterLongPartition(t *testing.T) {
 func TestReusedAddress(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		c := formCluster(s, "bbb", func(m *member) {
+			allowsPlaintext(m)
 			if m.host.Run() > 1 {
 				m.conf.Name, m.seeds = "stranger", nil
 			}
@@ -181,7 +182,10 @@ func TestRefusedJoins(t *testing.T) {
 		for _, stage := range tt.seedStages {
 			t.Run(tt.name+"/"+string(stage), func(t *testing.T) {
 				simulate(t, 1, func(s *gossiptest.Sim) {
-					l := newCluster(s, "b"+string(stage), tt.configure).App(0).list
+					l := newCluster(s, "b"+string(stage), func(m *member) {
+						allowsPlaintext(m)
+						tt.configure(m)
+					}).App(0).list
 					if n, err := l.Join([]string{address(1)}); n != 0 || err == nil {
 						s.Errorf("Join = %d, %v; want an error", n, err)
 					}
@@ -218,6 +222,7 @@ func TestRefusalByOneMember(t *testing.T) {
 					m.conf.Alive = alive
 				} else if m.index == 2 {
 					m.meta = tt.meta
+					allowsPlaintext(m)
 				}
 				m.seeds, m.rejoin = []string{address(1)}, 10*time.Second // the seed may boot last
 			})
@@ -262,7 +267,10 @@ func (v *temporaryVeto) NotifyAlive(n *memberlist.Node) error {
 // The last bridge has no member on memberlist that could bring its new node back.
 func TestReplacedNodeFindsNativeMembers(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := newCluster(s, "bnn", func(m *member) { m.seeds = []string{address(1)} })
+		c := newCluster(s, "bnn", func(m *member) {
+			allowsPlaintext(m)
+			m.seeds = []string{address(1)}
+		})
 		s.RunFor(time.Second)
 		if _, err := c.App(0).list.Join([]string{address(1)}); err != nil {
 			s.Fatal(err)
@@ -293,7 +301,7 @@ func TestNativeMembersFindLateSeed(t *testing.T) {
 func TestJoinThroughTheNode(t *testing.T) {
 	for _, stages := range []string{"bn", "bb"} {
 		simulate(t, 1, func(s *gossiptest.Sim) {
-			c := newCluster(s, stages, nil)
+			c := newCluster(s, stages, allowsPlaintext)
 			s.RunFor(time.Second)
 			if _, err := c.App(0).list.Grapevine().Join(s.Context(), address(1)); err != nil {
 				s.Fatal(err)
@@ -342,8 +350,10 @@ func TestStoppedNodeIsReplaced(t *testing.T) {
 		simulate(t, 1, func(s *gossiptest.Sim) {
 			var setups atomic.Int32
 			c := formCluster(s, "bb", func(m *member) {
+				allowsPlaintext(m)
 				if m.index == 0 {
 					m.opts.Configure = func(c *grapevine.Config) {
+						c.AllowPlaintext = true
 						c.Setup = func(*grapevine.Node) error {
 							if setups.Add(1) > 1 && setupPanics {
 								panic("registered twice")
@@ -381,7 +391,7 @@ func TestStoppedNodeFallsBack(t *testing.T) {
 	} {
 		t.Run(reason, func(t *testing.T) {
 			simulate(t, 1, func(s *gossiptest.Sim) {
-				c := formCluster(s, "bb", nil)
+				c := formCluster(s, "bb", allowsPlaintext)
 				victim, other := c.App(0), c.App(1)
 				if err := stop(victim.list.Grapevine(), other.list.Grapevine()); err != nil {
 					s.Fatal(err)

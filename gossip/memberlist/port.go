@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
@@ -63,6 +64,17 @@ func listen(conf *Config, logger *log.Logger) (Transport, error) {
 			return nil, fmt.Errorf("memberlist: listen: %w", err)
 		}
 	}
+}
+
+// isReachable reports whether other machines may be able to connect to a member with the application's configuration. The
+// advertised address does not count, and a Transport does not say where it listens.
+func isReachable(conf *Config) bool {
+	if conf.Transport != nil {
+		_, isInMemory := conf.Transport.(*MockTransport)
+		return !isInMemory
+	}
+	// memberlist listens on all interfaces if BindAddr is not an IP address, even if it is "localhost".
+	return endpoint.IsExposed(&net.TCPAddr{IP: net.ParseIP(conf.BindAddr), Port: conf.BindPort})
 }
 
 // abandon shuts down a Transport whose channels have no reader. Its Shutdown would block on traffic that has already arrived.

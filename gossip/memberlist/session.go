@@ -26,9 +26,13 @@ type session struct {
 	links  *listener
 	gate   *gate
 	events iter.Seq[events.Event[[]byte]] // nil if the application has no Delegate
+
+	// isWithheld means that anyone could read the node's entries, and the application has not allowed that. The application must
+	// then neither get the node nor give it a store.
+	isWithheld bool
 }
 
-// configure sets b.base.
+// configure sets b.base, and applies its AllowPlaintext to b.needsKey.
 func (b *bridge) configure(configure func(*grapevine.Config)) error {
 	if err := gossip.CheckName(b.conf.Name); err != nil {
 		return fmt.Errorf("Config.Name: %w", err)
@@ -42,6 +46,9 @@ func (b *bridge) configure(configure func(*grapevine.Config)) error {
 		cfg.Seeds != nil || cfg.Resolvers != nil || cfg.DialOnly || cfg.WaitReady {
 		return fmt.Errorf("%w: Options.Configure must not set Cluster, Name, Meta, Transport, Host, Seeds, Resolvers, "+
 			"DialOnly or WaitReady, because a bridge follows memberlist", gossip.ErrConfig)
+	}
+	if cfg.AllowPlaintext { // memberlist's settings still decide which links are encrypted
+		b.needsKey, cfg.AllowPlaintext = false, false
 	}
 	cfg.Cluster, cfg.Name = clusterName, b.conf.Name
 	if b.conf.Label != "" {
@@ -67,6 +74,10 @@ func (b *bridge) startSession(ctx context.Context, former map[run]*gossip.NodeDe
 		},
 	}
 	s.keys.secure(&opts)
+	s.isWithheld = opts.AllowPlaintext && b.needsKey
+	if s.isWithheld && (b.base.Setup != nil || b.base.Dir != "" || b.base.Store != nil) {
+		return fmt.Errorf("%w: Options.Configure sets Setup, Dir or Store, but %w", gossip.ErrConfig, errOpen)
+	}
 	streams, err := streamtransport.Listen("", &opts)
 	if err != nil {
 		return err
@@ -75,6 +86,7 @@ func (b *bridge) startSession(ctx context.Context, former map[run]*gossip.NodeDe
 
 	cfg := b.base
 	cfg.Transport = s.gate
+	var refusal error // Configure cannot fail, so Setup returns this before the node runs
 	cfg.Configure = func(c *gossip.Config) {
 		// Announcements are most of the overhead of a broadcast, and longer delays let them share packets. Only the repair
 		// of a broken tree waits for them, and gossip would take as long.
@@ -82,8 +94,15 @@ func (b *bridge) startSession(ctx context.Context, former map[run]*gossip.NodeDe
 		if b.base.Configure != nil {
 			b.base.Configure(c)
 		}
+		if s.isWithheld && c.Store != nil {
+			c.Store, c.KeepInfos = nil, nil
+			refusal = fmt.Errorf("%w: Options.Configure sets gossip.Config.Store, but %w", gossip.ErrConfig, errOpen)
+		}
 	}
 	cfg.Setup = func(node *grapevine.Node) (err error) {
+		if refusal != nil {
+			return refusal
+		}
 		if err := b.setUp(ctx, s, node); err != nil || b.base.Setup == nil {
 			return err
 		}

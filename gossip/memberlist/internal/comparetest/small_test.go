@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	bridged "github.com/grapevine-go/grapevine/gossip/memberlist"
 )
 
@@ -68,7 +69,9 @@ func (w *world) gossiping(n int) []*proc {
 	return all[:n]
 }
 
-// countEvents counts the events that reach p from now on, and contain part.
+func allowPlaintext(c *grapevine.Config) { c.AllowPlaintext = true }
+
+// countEvents counts the events that reach p from now on, and contain part. The bridge must have started with allowPlaintext.
 func countEvents(p *proc, part string) *atomic.Int32 {
 	events, err := p.list.(*bridged.Memberlist).Grapevine().Subscribe(p.w.t.Context(), "memberlist", nil)
 	if err != nil {
@@ -90,7 +93,7 @@ func TestGossipedBurstPrecedesItsEvents(t *testing.T) {
 	const messages = 300
 	for _, members := range []int{2, 3} {
 		play(t, bridge, func(w *world) bool {
-			w.tune = func(p *proc) { p.rebroadcast = neverRebroadcasts }
+			w.tune = func(p *proc) { p.rebroadcast, p.opts.Configure = neverRebroadcasts, allowPlaintext }
 			all := w.gossiping(members)
 			events, sent := countEvents(all[1], "b"), burst(all[0], all, messages, 30)
 			until(time.Minute, func() bool { return all[0].queue.NumQueued() < messages })
@@ -131,6 +134,7 @@ func TestChangedCopiesOfAGossipedBurstAreNotPublished(t *testing.T) {
 	play(t, bridge, func(w *world) bool {
 		w.tune = func(p *proc) {
 			p.inbox, p.workTime, p.rebroadcast = make(chan string, 32), 10*time.Millisecond, reencodes
+			p.opts.Configure = allowPlaintext
 		}
 		all := w.gossiping(members)
 		events, sent := countEvents(all[0], " via "), burst(all[0], all, messages, 30)
