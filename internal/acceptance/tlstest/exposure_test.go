@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"golang.org/x/net/netutil"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -170,6 +171,18 @@ func TestCallbacksCannotAdmitUnverifiedClients(t *testing.T) {
 	}
 }
 
+func TestServerOptionsCannotTurnOffTLS(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	nodetest.Must(t, err)
+	server, err := grpctransport.Listen("", &grpctransport.Options{
+		Listener: relabeled{l, otherAddr{"tcp", "192.0.2.1:7946"}}, Advertise: transport.MakeAddr("tcp", l.Addr().String()),
+		TLS: keyring(t, key("a")).TLS(), ServerOptions: []grpc.ServerOption{grpc.Creds(insecure.NewCredentials())},
+	})
+	nodetest.Must(t, err)
+	defer server.Close()
+	wantAccess(t, server, nil, "remove grpc.Creds")
+}
+
 func TestGRPCCredentialsMustBeSecure(t *testing.T) {
 	listen := func(c credentials.TransportCredentials, allowPlaintext bool) (*grpctransport.Transport, error) {
 		return grpctransport.Listen(":0", &grpctransport.Options{
@@ -225,12 +238,14 @@ func TestListenerOfTheApplication(t *testing.T) {
 		for _, addr := range []net.Addr{
 			&net.UDPAddr{Port: 7946}, otherAddr{"tcp", ":7946"}, otherAddr{"tcp", "node-1:http"}, otherAddr{"tunnel", "https://node-1.example"},
 			transport.MakeAddr("http", "node-1:80"), transport.MakeAddr("http", "node-1"), transport.MakeAddr("ws", "//node-1:8080/gossip"),
+			otherAddr{"websocket", "node-1:8080/gossip"}, otherAddr{"quic", "192.0.2.1"}, otherAddr{"HTTP", "node-1"},
 		} {
 			tr, err = listen(relabeled{open("127.0.0.1:0"), addr}, false)
 			wantRefusal(t, name+" at "+addr.String(), tr, err, "AllowPlaintext")
 		}
 		for _, addr := range []net.Addr{
 			transport.MakeAddr("pipe", "node-1"), transport.MakeAddr("http", "localhost"), transport.MakeAddr("ws", "//[::1]:8080/gossip"),
+			otherAddr{"websocket", "localhost:8080/gossip"}, otherAddr{"quic", "::1"}, otherAddr{"unixpacket", "//run/gossip"},
 		} {
 			tr, err = listen(relabeled{open("127.0.0.1:0"), addr}, false)
 			wantRefusal(t, name+" at "+addr.String(), tr, err)

@@ -80,8 +80,8 @@ func RequireClients(config *tls.Config) *tls.Config {
 // IsExposed reports whether other machines may be able to connect to a listener with the given address. The type of the
 // listener does not count, because a wrapper may only limit or count the connections.
 //
-// An address can be exposed if it names a host: it is a URL, has a port, or belongs to an Internet protocol. Any other address
-// is that of a pipe, a simulation or an inbox on a broker, each of which has its own guard.
+// An address can be exposed if it names a host: it is a URL or an IP address, has a port, or belongs to an Internet protocol. Any
+// other address is that of a pipe, a simulation or an inbox on a broker, each of which has its own guard.
 func IsExposed(a net.Addr) bool {
 	if a == nil {
 		return true
@@ -91,9 +91,12 @@ func IsExposed(a net.Addr) bool {
 	if err != nil {
 		host = address
 	}
+	port, _, _ = strings.Cut(port, "/") // as in "node-1:8080/gossip"
 	_, err = strconv.ParseUint(port, 10, 32)
-	namesHost := err == nil
-	switch strings.TrimRight(network, "46") {
+	namesHost := err == nil || net.ParseIP(host) != nil
+	switch strings.TrimRight(strings.ToLower(network), "46") {
+	case "unixpacket": // a path can look like a URL
+		return false
 	case "tcp", "udp", "http", "https", "ws", "wss":
 		namesHost = true
 	}
