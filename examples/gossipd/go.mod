@@ -4,8 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
-	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270108215131-1d19d1fc4149
+	github.com/grapevine-go/grapevine v0.0.0-20270109130600-76d33eb54f9f
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270108101558-9d21846b4997
 	github.com/miekg/dns v1.1.76
 	github.com/prometheus/client_golang v1.25.0
@@ -18,9 +17,11 @@ require (
 )
 
 require (
+	github.com/KimMachineGun/automemlimit v1.0.2 // indirect
 	github.com/benbjohnson/clock v1.3.5 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/clipperhouse/uax29/v2 v2.7.1 // indirect
 	github.com/google/go-cmp v0.7.0 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect

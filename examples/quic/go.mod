@@ -4,12 +4,14 @@ go 1.27.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270108215131-1d19d1fc4149
+	github.com/grapevine-go/grapevine v0.0.0-20270109130600-76d33eb54f9f
 	github.com/quic-go/quic-go v0.67.0
 )
 
 require (
+	github.com/KimMachineGun/automemlimit v1.0.2 // indirect
 	github.com/benbjohnson/clock v1.3.5 // indirect
+	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
 	github.com/planetscale/vtprotobuf v0.6.2 // indirect
 	golang.org/x/crypto v0.61.0 // indirect
 	golang.org/x/net v0.65.0 // indirect

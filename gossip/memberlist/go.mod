@@ -5,13 +5,14 @@ go 1.27.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/armon/go-metrics v0.4.1
-	github.com/grapevine-go/grapevine v0.0.0-20270108215131-1d19d1fc4149
+	github.com/grapevine-go/grapevine v0.0.0-20270109130600-76d33eb54f9f
 	github.com/hashicorp/go-metrics v0.7.0
 	github.com/hashicorp/memberlist v0.7.0
 	google.golang.org/protobuf v1.36.12
 )
 
 require (
+	github.com/KimMachineGun/automemlimit v1.0.2 // indirect
 	github.com/benbjohnson/clock v1.3.5 // indirect
 	github.com/google/btree v1.1.3 // indirect
 	github.com/google/go-cmp v0.7.0 // indirect
@@ -22,6 +23,7 @@ require (
 	github.com/hashicorp/go-sockaddr v1.0.7 // indirect
 	github.com/hashicorp/golang-lru v1.0.2 // indirect
 	github.com/miekg/dns v1.1.73 // indirect
+	github.com/pbnjay/memory v0.0.0-20210728143218-7b4eea64cf58 // indirect
 	github.com/planetscale/vtprotobuf v0.6.2 // indirect
 	github.com/sean-/seed v0.0.0-20170313163322-e2103e2c3529 // indirect
 	golang.org/x/net v0.65.0 // indirect
