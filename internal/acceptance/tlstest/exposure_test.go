@@ -132,6 +132,10 @@ func TestCallbacksCannotAdmitUnverifiedClients(t *testing.T) {
 	}
 	audited := withClientAuth(mutual, tls.VerifyClientCertIfGiven)
 	audited.VerifyConnection = func(tls.ConnectionState) error { return nil }
+	loaded, err := transport.LoadTLS(ca.Save(t, t.TempDir(), testca.Named("a")))
+	nodetest.Must(t, err)
+	modified, old, shared := loaded.Clone(), mutual.Clone(), keyring(t, key("a")).TLS()
+	modified.GetConfigForClient, old.MaxVersion = nil, tls.VersionTLS12
 	const far, near = "192.0.2.1:7946", "127.0.0.1:7946"
 	for _, tt := range []struct {
 		name, address  string
@@ -140,6 +144,13 @@ func TestCallbacksCannotAdmitUnverifiedClients(t *testing.T) {
 	}{
 		{"chosen mutual", far, choosing(tls.NoClientCert, mutual), member, true},
 		{"none chosen, mutual", far, choosing(tls.RequireAndVerifyClientCert, nil), member, true},
+		{"LoadTLS", far, loaded, member, true},
+		{"modified clone of LoadTLS", far, modified, member, true},
+		{"function of LoadTLS", far, &tls.Config{GetConfigForClient: loaded.GetConfigForClient}, member, true},
+		{"chosen LoadTLS", far, choosing(tls.NoClientCert, loaded), member, true},
+		{"shared key", far, shared, shared, true},
+		{"chosen shared key", far, choosing(tls.NoClientCert, shared), shared, true},
+		{"TLS 1.2", far, old, member, true},
 		{"optional certificate", far, audited, member, true},
 		{"loopback", near, choosing(tls.NoClientCert, nil), anyServer(), true},
 		{"none chosen, server only", far, choosing(tls.NoClientCert, nil), anyServer(), false},
