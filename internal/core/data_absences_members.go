@@ -44,10 +44,13 @@ func (w *witness) start(remembered uint64) {
 	b := []byte(w.cfg.StoredAbsences)
 	switch f, err := wire.Decode(b, wire.LimitsOf(b)); {
 	case err == nil && f.Absences != nil:
-		w.returns.firstStored, w.returns.lastStored = f.Absences.Seq, remembered
 		w.absences.raiseFloor(f.Absences.Floor)
 		for _, x := range f.Absences.List {
-			w.absences.merge(x)
+			if x.HasEnded {
+				w.returns.stored = append(w.returns.stored, x)
+			} else {
+				w.absences.merge(x)
+			}
 		}
 		if f.Absences.Ack < remembered {
 			w.absences.raiseFloor(w.startedAt) // a later run has not stored its list, as after a rollback
@@ -72,7 +75,7 @@ func (c *Core) StoredAbsences() string {
 		return ""
 	}
 	all := c.absences.open()
-	all.Seq, all.Ack = c.returns.firstRunOfStore(), c.inc // in a store, these fields hold the runs that the list accounts for
+	all.List, all.Ack = append(all.List, c.returns.runsOfStore()...), c.inc // in a store, Ack is the last run that the list accounts for
 	return string(wire.AppendAbsences(nil, &all))
 }
 

@@ -48,6 +48,7 @@ func openAbsences(t *testing.T, w *world, node int) *wire.Absences {
 	if err != nil {
 		t.Fatal(err)
 	}
+	f.Absences.List = slices.DeleteFunc(f.Absences.List, func(x wire.Absence) bool { return x.HasEnded }) // the runs of the store
 	return f.Absences
 }
 

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -22,23 +21,30 @@ type returns struct {
 	restorer *restorer
 	pings    *pings
 
-	// The earlier runs that have used this node's store have the incarnations from firstStored to lastStored. Both are 0 if the
-	// store held no list of absences.
-	firstStored, lastStored uint64
+	// stored lists the latest processes that have used this node's store. Each had the incarnations from Incarnation to To.
+	stored []wire.Absence
 
 	firstInc uint64         // the first incarnation of this process
 	behindAt int64          // the monotonic time at which a check last found that the node may be missing deletions
 	flushing []wire.Absence // the absences that the pending InFlushed ends
 }
 
-// firstRunOfStore returns the incarnation of the first run that has used this node's store.
-func (r *returns) firstRunOfStore() uint64 { return cmp.Or(r.firstStored, r.firstInc) }
+// maxStoredRuns is the number of earlier processes that a store remembers.
+const maxStoredRuns = 64
+
+// runsOfStore returns the value of r.stored for the next process. HasEnded tells its elements from the stored absences.
+func (r *returns) runsOfStore() []wire.Absence {
+	own := wire.Absence{Run: wire.Run{Node: r.node, Incarnation: max(r.firstInc, 1)}, To: int64(r.inc), HasEnded: true}
+	return append(slices.Clone(r.stored[max(len(r.stored)-maxStoredRuns+1, 0):]), own)
+}
 
 // hasDataOf reports whether this node has all that is left of the data of x, a run of its own ID. Otherwise that run had another
 // disk, which may yet return, or none. A run without a disk may still be running behind a partition, or may have been the last to know of
 // another absence.
 func (r *returns) hasDataOf(x *wire.Absence) bool {
-	return x.Incarnation >= r.firstInc || r.firstStored <= x.Incarnation && x.Incarnation <= r.lastStored
+	return x.Incarnation >= r.firstInc || slices.ContainsFunc(r.stored, func(y wire.Absence) bool {
+		return y.Incarnation <= x.Incarnation && x.Incarnation <= uint64(y.To)
+	})
 }
 
 // isBehind reports whether the node has a reason to think that it is missing deletions.

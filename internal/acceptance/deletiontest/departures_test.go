@@ -347,3 +347,42 @@ func TestAbsenceBehindPartition(t *testing.T) {
 		w.deleteAndReturn(a, c)
 	})
 }
+
+// TestRunOnAnotherDiskStaysAbsent runs one ID on a first disk, on a second, and twice more on the first. The first of those two runs
+// is too short to learn of the second disk, and may be cut off.
+func TestRunOnAnotherDiskStaysAbsent(t *testing.T) {
+	for _, isCutOff := range []bool{false, true} {
+		inWorld(t, smallBudget, func(w *world) {
+			a, first, second := w.pod("a"), w.pod("c"), w.pod("c2")
+			sameID := func(c *gossip.Config) { c.NodeID = 7 }
+			first.configure, second.configure = sameID, sameID
+			w.start(a, first)
+			time.Sleep(settling)
+			w.stop(first)
+			w.start(second)
+			time.Sleep(settling)
+			a.put(revoked)
+			time.Sleep(5 * time.Second)
+			w.stop(second)
+
+			if isCutOff {
+				w.isolate(first)
+				first.configure = func(c *gossip.Config) { c.NodeID, c.Resolvers = 7, nil }
+			}
+			w.start(first)
+			time.Sleep(5 * time.Second)
+			w.stop(first)
+			first.configure = sameID
+			w.net.Heal()
+			w.start(first)
+			time.Sleep(settling)
+
+			a.delete(revoked)
+			time.Sleep(time.Minute)
+			a.overflow()
+			w.stop(first)
+			w.start(second)
+			w.wantDeleted(a, second)
+		})
+	}
+}

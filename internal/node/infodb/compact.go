@@ -105,7 +105,7 @@ const (
 	cautiousShare = -1 // the part frees room in a store without a spare; the smallest such part goes first, in a step of its own
 )
 
-// lacksSpare reports whether no room is certain for the steps.
+// lacksSpare reports whether the store may be too full for any but the smallest steps.
 func (pc *partialCompaction) lacksSpare() bool {
 	return pc.mayBeFull && !pc.hadSpare && pc.db.needsWholeSpare()
 }
@@ -177,7 +177,7 @@ func (pc *partialCompaction) rate(p part) (_ candidate, isUseful bool) {
 // storeStep stores the best candidates that fit into one step, if any are left.
 func (pc *partialCompaction) storeStep(ctx context.Context) error {
 	hasShared := false
-	pc.isTight = pc.isTight || len(pc.candidates) > 0 && pc.candidates[0].share == cautiousShare
+	pc.isTight = pc.isTight || len(pc.candidates) > 0 && pc.candidates[0].share < 0 && pc.lacksSpare()
 	for len(pc.candidates) > 0 {
 		c := pc.candidates[0]
 		c.recs = slices.DeleteFunc(slices.Concat(c.recs, c.shared), func(rec *core.Record) bool { return pc.isStored[rec] })

@@ -74,6 +74,7 @@ func (c *cluster) play() {
 		return
 	}
 	c.elapsed += time.Minute
+	_ = p.continueRewrite(func() bool { return true }) // its steps are no write, and fail if they read a lost segment
 	if p.store(false) != nil {
 		if err := p.store(false); err != nil {
 			c.violate("the node does not recover: %v", err)

@@ -48,7 +48,7 @@ func (db *DB) Patch(ctx context.Context, note Note, lacking func(intact []*core.
 	return db.Append(ctx, note, changes)
 }
 
-// endPatch performs w, after which the store lacks nothing that it has had.
+// endPatch performs w, after which the store again has all that it has lost.
 func (db *DB) endPatch(ctx context.Context, w *write) error {
 	isDisputed := false // whether a header may say that a live segment is replaced
 	for x := range db.live {

@@ -55,7 +55,7 @@ func (db *DB) BeginRewrite(note Note, all map[string]*core.Record) error {
 }
 
 // MayPauseRewrite reports whether other writes may come between the steps of a rewrite of all. They may not if a single step suffices, if
-// the store needs a repair or has no room for them, or if the rewrite is overdue.
+// the store needs a repair or may be full, or if the rewrite is overdue.
 func (db *DB) MayPauseRewrite(note Note, all map[string]*core.Record) bool {
 	_, fits := sizeWithin(all, db.chunkSize)
 	return !fits && db.CanRewrite() && !db.isRecovering && !db.MayBeFull(note) && !db.IsRewriteOverdue()
