@@ -18,7 +18,6 @@ var (
 	errUnverified    = errors.New("the shared gRPC server has not verified the client's certificate or shared key: " + sharedRemedy)
 	errNoCertificate = errors.New("the client has presented no certificate: replace Options.ServerCredentials and DialCredentials " +
 		"with Options.TLS from transport.LoadTLS or Keyring.TLS, and add Options.AllowPlaintext if the clients need none")
-	errOverridden = errors.New("the client has connected without TLS: remove grpc.Creds from Options.ServerOptions, where it overrides Options.TLS")
 )
 
 // checkClient returns an error if the stream with the given context must not become a link. The address of the client does
@@ -30,8 +29,6 @@ func (t *Transport) checkClient(ctx context.Context) error {
 		return nil
 	case t.server == nil && !isVerified(state, t.opts.TLS):
 		return errUnverified
-	case t.needsCertificate && state == nil && t.opts.TLS != nil:
-		return errOverridden
 	case t.needsCertificate && state != nil && len(state.PeerCertificates) == 0:
 		return errNoCertificate
 	}

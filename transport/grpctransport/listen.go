@@ -48,7 +48,7 @@ func listen(address string, opts *Options) (*Transport, error) {
 	}
 	t := newTransport(o)
 	t.needsCertificate = needsCertificate
-	t.server = newServer(o, t.refused, func(err error) { t.report(t.Addr(), err) })
+	t.server = newServer(o, needsCertificate, t.refused, func(err error) { t.report(t.Addr(), err) })
 	t.register(t.server.grpc)
 	t.work.Go(func() { t.shutdown(t.server.grpc.Serve(t.server.listener)) })
 	return t, nil

@@ -105,9 +105,9 @@ type Options struct {
 	// ServerOptions are applied after this package's own options and override them, except for the codec, the
 	// maximum message size and the handshake timeout.
 	//
-	// Use ServerCredentials instead of grpc.Creds. With grpc.Creds, the number of silent connections is not
-	// limited, and they can delay Close by 20 seconds. To check a header, install both a stream and a unary
-	// interceptor, because a call of the unary method Gossip also becomes a link.
+	// Use ServerCredentials instead of grpc.Creds, which has no effect beyond loopback unless AllowPlaintext is set. With
+	// grpc.Creds, the number of silent connections is not limited, and they can delay Close by 20 seconds. To check a header,
+	// install both a stream and a unary interceptor, because a call of the unary method Gossip also becomes a link.
 	ServerOptions []grpc.ServerOption
 
 	// Listener, if not nil, supplies incoming connections, and the address passed to Listen must be empty. The

@@ -45,10 +45,12 @@ type server struct {
 	conns    connSet
 }
 
-func newServer(o Options, refused func(net.Conn, error), report func(error)) *server {
+// newServer returns the server for o. If needsCredentials is set, o.ServerOptions cannot replace o.ServerCredentials.
+func newServer(o Options, needsCredentials bool, refused func(net.Conn, error), report func(error)) *server {
 	s := &server{listener: &listener{Listener: o.Listener, report: report}}
+	creds := grpc.Creds(serverCreds{o.ServerCredentials, &s.conns, refused})
 	opts := []grpc.ServerOption{
-		grpc.Creds(serverCreds{o.ServerCredentials, &s.conns, refused}),
+		creds,
 		grpc.ReadBufferSize(readBuffer),
 		grpc.InitialWindowSize(streamWindow),
 		grpc.InitialConnWindowSize(connWindow),
@@ -58,6 +60,9 @@ func newServer(o Options, refused func(net.Conn, error), report func(error)) *se
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: minPingInterval, PermitWithoutStream: true}),
 	}
 	opts = append(opts, o.ServerOptions...)
+	if needsCredentials {
+		opts = append(opts, creds)
+	}
 	opts = append(opts,
 		grpc.ForceServerCodecV2(codec{}),
 		grpc.MaxRecvMsgSize(o.MaxFrame),

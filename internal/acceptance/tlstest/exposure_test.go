@@ -182,16 +182,35 @@ func TestCallbacksCannotAdmitUnverifiedClients(t *testing.T) {
 	}
 }
 
-func TestServerOptionsCannotTurnOffTLS(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	nodetest.Must(t, err)
-	server, err := grpctransport.Listen("", &grpctransport.Options{
-		Listener: relabeled{l, otherAddr{"tcp", "192.0.2.1:7946"}}, Advertise: transport.MakeAddr("tcp", l.Addr().String()),
-		TLS: keyring(t, key("a")).TLS(), ServerOptions: []grpc.ServerOption{grpc.Creds(insecure.NewCredentials())},
-	})
-	nodetest.Must(t, err)
-	defer server.Close()
-	wantAccess(t, server, nil, "remove grpc.Creds")
+func TestServerOptionsCannotReplaceCredentials(t *testing.T) {
+	shared := keyring(t, key("a")).TLS()
+	anyClient := withClientAuth(testca.New(t).Mutual(t, testca.Named("a")), tls.RequireAnyClientCert)
+	stranger := anyServer(testca.New(t).Issue(t, testca.Named("b")))
+	for field, opts := range map[string]grpctransport.Options{
+		"TLS":               {TLS: shared},
+		"ServerCredentials": {ServerCredentials: credentials.NewTLS(shared), DialCredentials: credentials.NewTLS(shared)},
+	} {
+		for kind, weak := range map[string]struct{ server, client *tls.Config }{"plaintext": {}, "any certificate": {anyClient, stranger}} {
+			t.Run(field+"/"+kind, func(t *testing.T) {
+				l, err := net.Listen("tcp", "127.0.0.1:0")
+				nodetest.Must(t, err)
+				opts.Listener, opts.Advertise = relabeled{l, otherAddr{"tcp", "192.0.2.1:7946"}}, transport.MakeAddr("tcp", l.Addr().String())
+				opts.ServerOptions = []grpc.ServerOption{grpc.Creds(grpcCredentials(weak.server))}
+				server, err := grpctransport.Listen("", &opts)
+				nodetest.Must(t, err)
+				defer server.Close()
+				client, err := grpctransport.Listen("127.0.0.1:0", &grpctransport.Options{
+					DialCredentials: grpcCredentials(weak.client), ServerCredentials: insecure.NewCredentials(),
+				})
+				nodetest.Must(t, err)
+				defer client.Close()
+				if _, err := client.Dial(t.Context(), server.Addr()); err == nil {
+					t.Fatal("a client without the key has connected")
+				}
+				wantAccess(t, server, shared, "")
+			})
+		}
+	}
 }
 
 func TestGRPCCredentialsMustBeSecure(t *testing.T) {
