@@ -21,7 +21,7 @@ var (
 	// errOpen is the reason for which a bridge withholds its node from the application.
 	errOpen = errors.New("anyone who can connect could read and write all entries, because this member accepts plaintext, and " +
 		"has its own Transport or a BindAddr that is not a loopback IP address: give memberlist's Config a SecretKey, and leave " +
-		"GossipVerifyIncoming and GossipVerifyOutgoing on; or, if you trust everyone on the network, call memberlist.CreateWithOptions(conf, " +
+		"GossipVerifyIncoming on; or, if you trust everyone on the network, call memberlist.CreateWithOptions(conf, " +
 		"&memberlist.Options{Configure: func(c *grapevine.Config) { c.AllowPlaintext = true }})")
 )
 

@@ -52,7 +52,7 @@ func TestEntriesNeedKeyOrAllowPlaintext(t *testing.T) {
 		{name: "loopback", change: func(*memberlist.Config) {}},
 		{name: "mock network", change: func(c *memberlist.Config) { c.Transport = new(memberlist.MockNetwork).NewTransport("a") }},
 		{name: "key", change: withKey(true, true)},
-		{name: "key for outgoing traffic", change: withKey(false, true)},
+		{name: "key for outgoing traffic", change: withKey(false, true), isOpen: true},
 		{name: "AllowPlaintext", change: everywhere, allowPlaintext: true},
 		{name: "all interfaces", change: everywhere, isOpen: true},
 		{name: "optional key", change: withKey(false, false), isOpen: true},
@@ -111,6 +111,35 @@ func TestBridgeWithoutKeyOnlyWithholdsItsNode(t *testing.T) {
 			s.Errorf("want the remedy once, and only in the first log:\n%s\n%s", c.App(0).logged(), c.App(1).logged())
 		}
 		c.wantDelivered(5*time.Second, c.App(0).broadcast("from a bridge"), c.App(2).broadcast("from a native member"))
+	})
+}
+
+// During the second stage of turning encryption on, a bridge in the first stage relays entries to anyone.
+func TestEntriesDoNotLeakDuringStagedEncryption(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, "bbb", func(m *member) {
+			if m.index == 2 {
+				allowsPlaintext(m) // the stranger
+				return
+			}
+			m.conf.SecretKey, m.conf.GossipVerifyIncoming, m.conf.GossipVerifyOutgoing = key(1), false, m.index == 0
+		})
+		s.RunFor(time.Second)
+		stranger := c.App(2).list.Grapevine()
+		_, memberErr := c.App(0).list.Join([]string{address(1)})
+		_, strangerErr := stranger.Join(s.Context(), address(1))
+		if err := errors.Join(memberErr, strangerErr); err != nil {
+			s.Fatal(err)
+		}
+		if node := c.App(0).list.Grapevine(); node != nil {
+			if err := node.Put(s.Context(), "secret", []byte("value"), nil); err != nil {
+				s.Fatal(err)
+			}
+		}
+		s.RunFor(10 * time.Second)
+		if _, err := stranger.GetInfo("secret"); !errors.Is(err, gossip.ErrNotFound) {
+			s.Errorf("a node without the key reads the entry with the error %v, want %v", err, gossip.ErrNotFound)
+		}
 	})
 }
 

@@ -96,7 +96,7 @@ func createLegacy(conf *Config) (*Memberlist, error) {
 //
 // Grapevine also returns nil, and logs the reason once, if anyone could read the node's entries. That is the case if the member
 // accepts plaintext and other machines may reach it, unless [Options.Configure] sets AllowPlaintext. A member accepts plaintext if
-// it has no key, or if both GossipVerifyIncoming and GossipVerifyOutgoing are off. It is out of reach only if its Transport is a
+// it has no key, or if GossipVerifyIncoming is off. It is out of reach only if its Transport is a
 // [MockTransport], or if it has no Transport and its BindAddr is a loopback IP address.
 //
 // The Memberlist owns the node and its descriptor, so use UpdateNode instead of SetMeta, and Leave and Shutdown instead of
