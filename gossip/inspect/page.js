@@ -111,10 +111,11 @@ async function refresh() {
 		if (!response.ok) throw new Error(response.status)
 		const text = await response.text()
 		took = performance.now() - begin
+		// If this throws, the entries stay due. A refresh without them would aim the old entry's Delete at the new key.
+		show(new DOMParser().parseFromString(text, 'text/html'))
 		const delay = Math.min(30000, Math.max(minInterval, 20 * took)) // aim to use at most 5% of one server CPU
 		if (infos) infosDue = performance.now() + delay
 		else interval = delay
-		show(new DOMParser().parseFromString(text, 'text/html'))
 		failures = 0
 		last = new Date().toLocaleTimeString()
 		setReachable(true)
