@@ -254,7 +254,9 @@ func TestSlowClockRestoresNoKey(t *testing.T) {
 		time.Sleep(30 * time.Minute)
 		b.skew = -31 * time.Minute // as in a snapshot that was taken before the deletion
 		w.start(b)
-		w.check(b.Put(w.Context(), revoked, nil, &gossip.WriteOptions{Version: at}))
+		if err := b.Put(w.Context(), revoked, nil, &gossip.WriteOptions{Version: at}); !errors.Is(err, gossip.ErrOldVersion) {
+			w.Errorf("Put = %v, want ErrOldVersion, because the deletion is in this node's future", err)
+		}
 		w.wantDeleted(a)
 	})
 }
