@@ -206,6 +206,9 @@ func TestIdleTraffic(t *testing.T) {
 				return rate
 			}
 			named := measure(fanOut, network+":pod-1")
+			if size == 2 {
+				named = max(named, 2) // the documented rate: a heartbeat and an acknowledgment, which sometimes share a message
+			}
 			for _, k := range []kind{fanOut, workQueue, takeover} {
 				rate := measure(k, anyNode)
 				t.Logf("%d nodes, %s: %.2f messages a second for each, %+.1f%%", size, k, rate, 100*(rate/named-1))

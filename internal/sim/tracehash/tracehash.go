@@ -73,7 +73,7 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 	if o.Owner != (wire.Addr{}) {
 		h = mixAddr(h, o.Owner)
 	}
-	return mix(h, o.Persist, pack(flags(o.Resolve, o.Links, o.Flush), o.Fatal), uint64(o.Next))
+	return mix(h, o.Persist, pack(flags(o.Flush, o.Resolve, o.Links), o.Fatal), uint64(o.Next))
 }
 
 // Identity returns a hash of the fields of a record that are the same on every node. It leaves out the fields
