@@ -190,9 +190,12 @@ func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 		// peaks just before a compaction, which the first period need not reach at its full size.
 		first, second, third := peaks[0], peaks[1], peaks[2]
 		flat := func(before, after, percent int) bool { return after*100 <= before*(100+percent) }
+		// No run lasts for the 30 ping intervals that end an absence, so the list of absences grows toward its bound of 512 elements.
+		// A join transfers it in both directions, and a store holds several copies until it is compacted.
+		const lists = 2 * 512 * 32
 		if !flat(first.records, max(second.records, third.records), 10) ||
-			!flat(first.join, max(second.join, third.join), 20) ||
-			!flat(first.disk, second.disk, 50) || !flat(second.disk, third.disk, 10) {
+			!flat(first.join, max(second.join, third.join)-lists, 20) ||
+			!flat(first.disk, second.disk-lists, 50) || !flat(second.disk, third.disk-lists, 10) {
 			c.Errorf("peaks by period = %+v, want no growth after the first", peaks)
 		}
 	}, func(_ int, cfg *gossip.Config) {
