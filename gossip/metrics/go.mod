@@ -4,7 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270109133151-951eed7c2307
+	github.com/grapevine-go/grapevine v0.0.0-20270109134837-5b457847e4a7
 	github.com/prometheus/client_golang v1.25.0
 )
 
