@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -150,7 +151,7 @@ func TestD25DefaultSentinel(t *testing.T) {
 							info.NodeID, want)
 					}
 				}
-				if s := g.Status(); !s.Ready || !nodetest.IsClosed(g.Connected()) {
+				if s := g.Status(); !hook.Of(g).IsConnected() || !nodetest.IsClosed(g.Connected()) {
 					t.Errorf("node %d: Status = %+v", g.GetNodeID(), s)
 				}
 			}

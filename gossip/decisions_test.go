@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -317,7 +318,7 @@ func TestD11BadValuesDoNotStopNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		pass(time.Minute)
-		if s := g.Status(); !s.Ready {
+		if s := g.Status(); !hook.Of(g).IsConnected() {
 			t.Errorf("Status = %+v, want one that is ready", s)
 		}
 		if got := g.Stats().BadSystemConfigs; got != 1 {

@@ -42,16 +42,16 @@
 //   - Read with [Key.Read] and [Key.ReadFamily], or with [Gossip.GetInfo] and [Gossip.Infos].
 //   - Follow changes with [Key.Follow] and [Key.FollowFamily], or with [Gossip.Watch], which takes a key
 //     prefix, or a regular expression that begins with "^".
-//   - Probe readiness with [Gossip.CheckReady], not with [Status.Ready], and stop with [Gossip.Shutdown].
+//   - Probe readiness with [Gossip.CheckReady], and stop with [Gossip.Shutdown].
 //
 // # Advanced API
 //
-//   - [New], with [Gossip.Start] or [Gossip.Run], assembles a node from its parts. [Gossip.WaitReady] or
-//     [Gossip.WaitJoined] waits for it to join, and package members lists the other nodes.
+//   - [New], with [Gossip.Start] or [Gossip.Run], assembles a node from its parts. [Gossip.WaitReady]
+//     waits until it has the cluster's entries, and package members lists the other nodes.
 //   - [Gossip.AddInfos] and [Key.SetAll] write in bulk, and [Gossip.InfosAfter] reads page by page.
 //   - A [View] caches the decoded values under a typed key. [View.Changes] and [Gossip.WatchBatches] report changes
 //     in batches.
-//   - [Gossip.WaitRestored] and [Gossip.WaitCaughtUp] wait for single stages of startup. [Gossip.WaitFor] waits for
+//   - [Gossip.WaitRestored] waits only for the entries in the node's Store. [Gossip.WaitFor] waits for
 //     a value, and [Gossip.Sync] and [Gossip.WaitStored] wait for earlier writes.
 //   - [Gossip.Revision] and [Gossip.WaitRevision] let a client read its own write on another node.
 //   - [Config.Store] makes entries survive a restart of the whole cluster.

@@ -41,7 +41,7 @@ func Example_keepNodeID() {
 			return 0, errors.Join(err, t.Close())
 		}
 		stop := g.Start(context.Background())
-		_, err = g.WaitJoined(context.Background())
+		err = g.WaitReady(context.Background())
 		return g.GetNodeID(), errors.Join(err, stop())
 	}
 

@@ -51,34 +51,22 @@ func Example_observer() {
 		log.Fatal(err)
 	}
 	expvar.Publish("gossip", expvar.Func(func() any { return g.Stats() }))
-	fmt.Println(g.Status().Ready) // Ready is false until the node runs.
-	// Output: false
+	fmt.Println(g.CheckReady())
+	// Output: gossip: not ready: it is starting
 }
 
-// A program waits until the node has synchronized with the cluster before it relies on reads.
-func ExampleGossip_WaitJoined() {
-	begin := func(ctx context.Context, g *gossip.Gossip) error {
-		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-		joined, err := g.WaitJoined(ctx)
-		switch {
-		case errors.Is(err, context.DeadlineExceeded):
-			fmt.Println("found other nodes, but still catching up")
-		case err != nil:
-			return err
-		case !joined:
-			fmt.Println("no other node answered: this may be the first one")
-		}
-		return nil // The program can now start serving.
-	}
-
+// A program waits until the node has the cluster's entries before it relies on reads.
+func ExampleGossip_WaitReady() {
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
 	stop := g.Start(context.Background())
-	if err := begin(context.Background(), g); err != nil {
-		log.Fatal(err)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	if err := g.WaitReady(ctx); err != nil {
+		log.Fatal(errors.Join(err, stop())) // The error gives a refusal, or what the node was waiting for.
 	}
+	fmt.Println(g.CheckReady())
 	fmt.Println(stop())
 	// Output:
-	// no other node answered: this may be the first one
+	// <nil>
 	// <nil>
 }

@@ -33,8 +33,8 @@ func Example_keepInfos() {
 			return errors.Join(err, t.Close())
 		}
 		stop := g.Start(context.Background())
-		// Once the node has caught up, it holds both its persisted entries and those of its peers.
-		if err := g.WaitCaughtUp(context.Background()); err != nil {
+		// Once the node is ready, it holds both its persisted entries and those of its peers.
+		if err := g.WaitReady(context.Background()); err != nil {
 			return errors.Join(err, stop())
 		}
 		if val, err := g.GetInfo("silence:disk"); err == nil {

@@ -102,8 +102,8 @@ func TestFullDiskAtStart(t *testing.T) {
 				g := start(t, cfg)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				if _, err := g.WaitJoined(ctx); err == nil || !stalls && !strings.Contains(err.Error(), "disk full") {
-					t.Errorf("WaitJoined = %v, want the Store's error", err)
+				if err := g.WaitReady(ctx); err == nil || !stalls && !strings.Contains(err.Error(), "disk full") {
+					t.Errorf("WaitReady = %v, want the Store's error", err)
 				}
 				pass(40 * time.Second)
 				if n := len(log.Records("link down", slog.LevelInfo)) + len(peerLog.Records("link down", slog.LevelInfo)); n > 0 {
@@ -120,8 +120,8 @@ func TestFullDiskAtStart(t *testing.T) {
 				}
 				repaired.Store(true)
 				pass(time.Minute)
-				if joined, err := g.WaitJoined(t.Context()); !joined || err != nil {
-					t.Errorf("after the repair, WaitJoined = %v, %v, want true", joined, err)
+				if err := g.WaitReady(t.Context()); err != nil || len(g.Status().Links) == 0 {
+					t.Errorf("after the repair, WaitReady = %v, want nil and a link", err)
 				}
 			})
 		})

@@ -18,7 +18,7 @@ func inBubble(t *testing.T, f func(*testing.T, *Gossip)) {
 			t.Fatal(err)
 		}
 		defer g.Start(t.Context())()
-		if _, err := g.WaitJoined(t.Context()); err != nil {
+		if err := g.WaitReady(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		f(t, g)

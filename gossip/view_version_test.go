@@ -111,7 +111,7 @@ func BenchmarkViewVersionAfterJoin(b *testing.B) {
 				joined, stop := start(id)
 				_, err := g.WaitFor(b.Context(), gossip.MakeNodeIDKey(id), nil)
 				nodetest.Must(b, err)
-				nodetest.Must(b, joined.WaitCaughtUp(b.Context())) // keeps the transfer of the entries out of the measurement
+				nodetest.Must(b, joined.WaitReady(b.Context())) // keeps the transfer of the entries out of the measurement
 				b.StartTimer()
 				view.Version()
 				b.StopTimer()

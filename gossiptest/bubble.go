@@ -69,14 +69,17 @@ func (s *Sim) describeHosts() string {
 // has neither.
 func describeApp(app any) string {
 	switch app := app.(type) {
-	case interface{ Status() gossip.Status }:
+	case interface {
+		Status() gossip.Status
+		CheckReady() error
+	}:
 		st := app.Status()
 		var peers []string
 		for _, l := range st.Links {
 			peers = append(peers, fmt.Sprint(l.Peer.NodeID))
 		}
 		return fmt.Sprintf("; node %d, ready %v, partitioned %v, links to %s",
-			st.NodeID, st.Ready, st.Partitioned, strings.Join(peers, " "))
+			st.NodeID, app.CheckReady() == nil, st.Partitioned, strings.Join(peers, " "))
 	case fmt.Stringer:
 		return "; " + app.String()
 	}

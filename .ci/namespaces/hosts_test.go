@@ -125,7 +125,7 @@ func rollingRestart(c *cluster) {
 		for i, p := range c.nodes {
 			c.stop(p, syscall.SIGTERM)
 			c.startNode(i)
-			c.must(p.call(c.ctx, "caughtup", nil))
+			c.must(p.call(c.ctx, "waitready", nil))
 		}
 		c.eventually(timeout, all)
 	}

@@ -123,7 +123,7 @@ func handler(g *gossip.Gossip) http.Handler {
 			fmt.Fprintln(w, key)
 		}
 	})
-	mux.HandleFunc("/caughtup", func(w http.ResponseWriter, r *http.Request) { reply(w, g.WaitCaughtUp(r.Context())) })
+	mux.HandleFunc("/waitready", func(w http.ResponseWriter, r *http.Request) { reply(w, g.WaitReady(r.Context())) })
 	return mux
 }
 

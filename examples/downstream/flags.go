@@ -197,8 +197,8 @@ func (s *Service) Rollout(ctx context.Context, name string, every time.Duration)
 // Health returns an error if this server's flags may be stale because its node is not ready. It is intended for a
 // load balancer's health check.
 func (s *Service) Health() error {
-	if st := s.g.Status(); !st.Ready {
-		return errors.New("flags may be stale: the node is not ready")
+	if err := s.g.CheckReady(); err != nil {
+		return fmt.Errorf("flags may be stale: %w", err)
 	}
 	return nil
 }

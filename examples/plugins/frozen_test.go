@@ -106,6 +106,6 @@ func withNode(t *testing.T, s storage.Store, f func(context.Context, *gossip.Gos
 	check(t, err)
 	stop := g.Start(ctx)
 	defer func() { check(t, stop()) }()
-	check(t, g.WaitCaughtUp(ctx))
+	check(t, g.WaitReady(ctx))
 	f(ctx, g)
 }

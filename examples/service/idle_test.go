@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -24,7 +25,7 @@ func awaitIdle(s *gossiptest.Sim, nodes []*grapevine.Node) {
 			if got := n.Members(); len(got) != len(nodes) {
 				return fmt.Errorf("node %d has the members %v, want %d", n.GetNodeID(), got, len(nodes))
 			}
-			if err := problem(n.Status()); err != nil {
+			if err := errors.Join(n.CheckReady(), problem(n.Status())); err != nil {
 				return err
 			}
 		}
@@ -49,8 +50,8 @@ func awaitIdle(s *gossiptest.Sim, nodes []*grapevine.Node) {
 
 // problem returns an error if a status reports any problem.
 func problem(st gossip.Status) error {
-	lacksEntries := !st.CaughtUp || st.Incomplete || st.Withheld > 0 || st.Lag != gossip.Lag{}
-	lacksLinks := !st.Ready || st.Partitioned || len(st.Attempts) > 0 || len(st.Unreachable) > 0
+	lacksEntries := st.Incomplete || st.Withheld > 0 || st.Lag != gossip.Lag{}
+	lacksLinks := st.Partitioned || len(st.Attempts) > 0 || len(st.Unreachable) > 0
 	if lacksEntries || lacksLinks || st.StoreError != nil || st.AddressError != nil {
 		return fmt.Errorf("node %d has the status %+v", st.NodeID, st)
 	}

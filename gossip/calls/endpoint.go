@@ -80,7 +80,7 @@ func (e *Endpoint) gate(what string, n uint64, request []byte) {
 }
 
 // Members returns the members that are alive or suspect, including the local node, sorted by ID. The list is complete
-// once [gossip.Gossip.WaitJoined] has returned. The caller may modify the returned slice.
+// once [gossip.Gossip.WaitReady] has returned. The caller may modify the returned slice.
 func (e *Endpoint) Members() []members.Member {
 	view, _ := members.New(e.g, nil) // fails only for a nil node
 	var living []members.Member

@@ -223,7 +223,7 @@ func TestInvalidNameIsNotCountedSeparately(t *testing.T) {
 func BenchmarkCounting(b *testing.B) {
 	caller := gossiptest.NewNode(b, nil)
 	other := gossiptest.NewNode(b, &gossiptest.NodeOptions{Network: caller.Network})
-	if _, err := other.WaitJoined(b.Context()); err != nil {
+	if err := other.WaitReady(b.Context()); err != nil {
 		b.Fatal(err)
 	}
 	for i, n := range []*gossiptest.Node{other, caller} {

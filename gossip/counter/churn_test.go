@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
@@ -40,7 +41,7 @@ func TestCostUnderChurn(t *testing.T) {
 				}
 				c.Start(host)
 				g := c.App(host)
-				nodetest.Must(s, g.WaitCaughtUp(s.Context()))
+				nodetest.Must(s, hook.Of(g).WaitCaughtUp(s.Context()))
 				if pod%pods >= pods-perPeriod {
 					joins[pod/pods] += int(g.Stats().BytesReceived) / perPeriod
 				}

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -123,7 +124,7 @@ func TestDay(t *testing.T) {
 			n := nodetest.New(t, gossip.Config{ClusterID: "day", NodeID: id, Seed: uint64(id),
 				Transport: network.Listen(""), Resolvers: []resolver.Resolver{network.Resolver()}})
 			stop := n.Start(ctx)
-			if err := n.WaitCaughtUp(ctx); err != nil {
+			if err := hook.Of(n).WaitCaughtUp(ctx); err != nil {
 				t.Fatal(err)
 			}
 			return n, stop

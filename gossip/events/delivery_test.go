@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
@@ -255,7 +256,7 @@ func TestRestartAfterCrashDelaysEventsBriefly(t *testing.T) {
 		s.RunFor(time.Second)
 		c.Crash(0)
 		c.Start(0)
-		if err := c.App(0).WaitCaughtUp(s.Context()); err != nil {
+		if err := hook.Of(c.App(0)).WaitCaughtUp(s.Context()); err != nil {
 			s.Fatal(err)
 		}
 		publish(s, c.App(0), numbers(nil), 2, 2)

@@ -215,7 +215,7 @@ func (b *Bus) isStopping() bool {
 // skipExisting moves the subscription past the events that the node has already received.
 func (s *subscription) skipExisting(known listing, now time.Duration) {
 	s.start = start{at: s.epoch + now, flags: settled}
-	if s.bus.g.Status().CaughtUp {
+	if s.bus.node.IsCaughtUp() {
 		s.start.flags |= exact
 	}
 	if known.isComplete {
@@ -382,14 +382,14 @@ func (s *subscription) position() Position {
 // poll notes the state of the node, forgets departed senders, and queues the active streams for inspection.
 func (s *subscription) poll(now time.Duration) {
 	status, wasBehind := s.bus.g.Status(), s.isBehind
-	s.caughtUp = status.CaughtUp
-	s.isBehind = !status.CaughtUp || s.bus.node.ExpectsWrites()
+	s.caughtUp = s.bus.node.IsCaughtUp()
+	s.isBehind = !s.caughtUp || s.bus.node.ExpectsWrites()
 	if wasBehind && !s.isBehind {
 		s.nextProgress = now // the last position may be missing the streams that have arrived since
 	}
 	s.followClock()
 	s.wakeDue(now)
-	if status.CaughtUp && !status.Partitioned {
+	if s.caughtUp && !status.Partitioned {
 		if s.isOverdue(now) {
 			s.untracked = true
 			for _, st := range s.active {
@@ -401,13 +401,13 @@ func (s *subscription) poll(now time.Duration) {
 
 	// After headTTL, the events that a stream has delivered have long expired, so they cannot be delivered again.
 	before := s.count()
-	if status.CaughtUp && len(s.past.streams) > 0 && now-s.since > headTTL {
+	if s.caughtUp && len(s.past.streams) > 0 && now-s.since > headTTL {
 		s.forgetPast()
 	}
 	streams := s.sortedActive()
 	s.mu.Lock()
 	for _, st := range streams {
-		if status.CaughtUp && st.isGone && st.flags&settled != 0 && s.epoch+now-st.moved > headTTL && !st.news.isQueued {
+		if s.caughtUp && st.isGone && st.flags&settled != 0 && s.epoch+now-st.moved > headTTL && !st.news.isQueued {
 			s.remove(st)
 			s.save(cursor{id: st.id})
 			continue

@@ -32,7 +32,7 @@ func newNode(tb testing.TB, network *gossiptest.Network, id int) *gossip.Gossip 
 func start(tb testing.TB, g *gossip.Gossip) (stop func() error) {
 	stop = g.Start(context.Background())
 	tb.Cleanup(func() { _ = stop() })
-	if err := g.WaitCaughtUp(tb.Context()); err != nil {
+	if err := hook.Of(g).WaitCaughtUp(tb.Context()); err != nil {
 		tb.Fatal(err)
 	}
 	return stop

@@ -198,7 +198,7 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 	gate()
 	// An empty list makes calls fail, so do not report one merely because the node is still joining. A node that its
 	// peers refuse keeps trying, so carry on after that error, which noBackends finds in the node's status.
-	if _, err := w.g.WaitJoined(ctx); errors.Is(err, gossip.ErrStopped) {
+	if _, err := hook.Of(w.g).WaitJoined(ctx); errors.Is(err, gossip.ErrStopped) {
 		w.cc.ReportError(fmt.Errorf("grpcresolver: %w", err))
 		return
 	}

@@ -19,7 +19,7 @@ func BenchmarkPage(b *testing.B) {
 		nodes = append(nodes, g)
 	}
 	for _, g := range nodes {
-		if err := g.WaitCaughtUp(b.Context()); err != nil {
+		if err := g.WaitReady(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -63,7 +63,7 @@ type node struct {
 	Name        string        `json:"name,omitempty"`
 	Zone        string        `json:"zone,omitempty"`
 	Cluster     string        `json:"cluster"`
-	Ready       bool          `json:"ready"`
+	Ready       bool          `json:"ready"` // whether Gossip.CheckReady passes
 	Partitioned bool          `json:"partitioned"`
 	CaughtUp    bool          `json:"caught_up"`
 	NotReady    string        `json:"not_ready,omitempty"` // why Gossip.CheckReady fails, if it does
@@ -156,7 +156,7 @@ func (h *handler) state(nodes []*gossip.Gossip) state {
 		Time: h.g.Clock().Now(), Restriction: h.restriction,
 		Node: node{
 			ID: status.NodeID, Name: h.g.NodeName(status.NodeID), Zone: status.Zone, Cluster: status.ClusterID,
-			Ready: status.Ready, Partitioned: status.Partitioned, CaughtUp: status.CaughtUp,
+			Partitioned: status.Partitioned, CaughtUp: hook.Of(h.g).IsCaughtUp(),
 			Stopped: hasStopped(h.g), Incarnation: status.Incarnation, ClockOffset: status.ClockOffset.Seconds(),
 			Started: status.Started, Program: h.program, Infos: status.Infos, InfosLimit: status.InfosLimit,
 			LagSince: status.Lag.Since, LagWrites: status.Lag.Writes, Stalled: status.Lag.Stalled, Withheld: status.Withheld,
@@ -172,6 +172,8 @@ func (h *handler) state(nodes []*gossip.Gossip) state {
 	}
 	if err := h.g.CheckReady(); err != nil {
 		s.Node.NotReady = h.private(strings.TrimPrefix(err.Error(), gossip.ErrNotReady.Error()+": "))
+	} else {
+		s.Node.Ready = true
 	}
 	if status.StoreError != nil {
 		s.Node.StoreError = h.private(status.StoreError.Error())

@@ -268,7 +268,7 @@ func TestVerdictOfRenamedNode(t *testing.T) {
 // TestVerdictOfCertificate replaces a node's certificate with one that is about to expire.
 func TestVerdictOfCertificate(t *testing.T) {
 	g := gossiptest.NewNode(t, nil)
-	if err := g.WaitCaughtUp(t.Context()); err != nil {
+	if err := g.WaitReady(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	ca, dir := testca.New(t), t.TempDir()

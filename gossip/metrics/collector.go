@@ -138,7 +138,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	collectEvents(ch, events.For(c.g).Stats())
 	collectLimiters(ch, nodeview.Limiters(c.g))
 	status := c.g.Status()
-	collectStatus(ch, status)
+	collectStatus(ch, c.g, status)
 	ch <- gauge(readinessCheck, truth(c.g.CheckReady() == nil))
 	ch <- gauge(nodeInfo, 1, id(status.NodeID), c.g.NodeName(status.NodeID),
 		strings.ToValidUTF8(status.ClusterID, "\uFFFD")) // a cluster ID learned from a peer may be invalid UTF-8
@@ -262,18 +262,18 @@ func counters(s gossip.Stats) []single[uint64] {
 }
 
 // gauges returns the node's gauges that have no labels and are always present.
-func gauges(s gossip.Status) []single[float64] {
+func gauges(s gossip.Status, isConnected, isCaughtUp bool) []single[float64] {
 	return []single[float64]{
 		{"start_time_seconds", "The node's incarnation number in seconds, which is its Unix start time " +
 			"unless the clock was set back. 0 until the incarnation has been persisted.", float64(s.Incarnation) / 1e9},
 		{"ready", "1 if the node is running, has persisted its incarnation, is not partitioned and has not left, else 0.",
-			truth(s.Ready)},
+			truth(isConnected)},
 		{"partitioned", "1 if the node has no links although its resolvers list other nodes, " +
 			"or if the sentinel has expired, else 0.", truth(s.Partitioned)},
 		{"address_unreachable", "1 if the node's peers cannot dial it at its advertised address, else 0.",
 			truth(s.AddressError != nil)},
 		{"caught_up", "1 if the node is running and has the entries that the cluster had when it joined, else 0.",
-			truth(s.CaughtUp)},
+			truth(isCaughtUp)},
 		{"lag_writes", "Writes that peers are known to have and the node does not, while it is behind or joining. " +
 			"0 if the number is unknown.", float64(s.Lag.Writes)},
 		{"lag_stalled", "1 if the node is behind its peers and is receiving none of the missing data, else 0.",
@@ -311,7 +311,7 @@ func gauges(s gossip.Status) []single[float64] {
 
 var (
 	counterDescs = describeAll(counters(gossip.Stats{}))
-	gaugeDescs   = describeAll(gauges(gossip.Status{}))
+	gaugeDescs   = describeAll(gauges(gossip.Status{}, false, false))
 )
 
 func describeAll[T uint64 | float64](list []single[T]) (descs []*prometheus.Desc) {
@@ -431,8 +431,8 @@ func collectRefusals(ch chan<- prometheus.Metric, r gossip.Refusals, by string) 
 	ch <- count(refusals, r.Other, by, "other")
 }
 
-func collectStatus(ch chan<- prometheus.Metric, s gossip.Status) {
-	for i, m := range gauges(s) {
+func collectStatus(ch chan<- prometheus.Metric, g *gossip.Gossip, s gossip.Status) {
+	for i, m := range gauges(s, nodeview.IsConnected(g), nodeview.IsCaughtUp(g)) {
 		ch <- gauge(gaugeDescs[i], m.value)
 	}
 	seconds := s.Retention.Seconds()

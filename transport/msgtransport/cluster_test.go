@@ -17,6 +17,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
@@ -315,8 +316,8 @@ func TestOutageIsReported(t *testing.T) {
 			b.setDown(false)
 			time.Sleep(10 * time.Second)
 			for _, n := range nodes {
-				if s := n.Status(); s.AddressError != nil || !s.Ready {
-					t.Errorf("after the outage, AddressError = %v and Ready = %t", s.AddressError, s.Ready)
+				if s := n.Status(); s.AddressError != nil || !hook.Of(n).IsConnected() {
+					t.Errorf("after the outage, AddressError = %v and IsConnected = %t", s.AddressError, hook.Of(n).IsConnected())
 				}
 				wantText(t, "the log", n.log, `level=INFO msg="reconnected to the broker"`)
 			}

@@ -122,7 +122,7 @@ func (c *cluster) startDialOnly(id gossip.NodeID) (g *gossip.Gossip, stop func()
 		return nil, nil, errors.Join(err, t.Close())
 	}
 	stop = g.Start(c.ctx)
-	if err := g.WaitCaughtUp(c.ctx); err != nil {
+	if err := g.WaitReady(c.ctx); err != nil {
 		return nil, nil, errors.Join(err, stop())
 	}
 	return g, stop, nil

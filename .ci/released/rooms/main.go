@@ -30,7 +30,6 @@ func main() {
 	ctx := context.Background()
 	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "released", Name: "r" + os.Args[1], Listen: os.Args[2], Seeds: os.Args[4:]})
 	check(err)
-	check(node.WaitCaughtUp(ctx))
 	bus, topics := events.For(node.Gossip), []string{name}
 	for i := 1; i < rooms; i++ {
 		topics = append(topics, fmt.Sprint("room/", i))

@@ -186,10 +186,8 @@ func (w *worker) join(ctx context.Context) (err error) {
 	w.joins++
 	cfg := config(fmt.Sprint("peer-", w.joins))
 	cfg.Seeds = []string{w.node.Addr()}
-	if w.peer, err = grapevine.Start(ctx, cfg); err != nil {
-		return err
-	}
-	return w.peer.WaitCaughtUp(ctx)
+	w.peer, err = grapevine.Start(ctx, cfg)
+	return err
 }
 
 // stop stops *node and sets it to nil, after checking that it has all entries.

@@ -1,6 +1,7 @@
 package silences_test
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -43,7 +44,7 @@ func checkRecovery(s *gossiptest.Sim, c *gossiptest.Cluster[*server]) {
 					return fmt.Errorf("node %d: %w", n.GetNodeID(), err)
 				}
 			}
-			if err := problem(n.Status()); err != nil {
+			if err := errors.Join(n.CheckReady(), problem(n.Status())); err != nil {
 				return err
 			}
 		}
@@ -68,8 +69,8 @@ func checkRecovery(s *gossiptest.Sim, c *gossiptest.Cluster[*server]) {
 
 // problem returns an error if a status reports any problem.
 func problem(st gossip.Status) error {
-	lacksEntries := !st.CaughtUp || st.Incomplete || st.Withheld > 0 || st.Lag != gossip.Lag{}
-	lacksLinks := !st.Ready || st.Partitioned || len(st.Attempts) > 0 || len(st.Unreachable) > 0
+	lacksEntries := st.Incomplete || st.Withheld > 0 || st.Lag != gossip.Lag{}
+	lacksLinks := st.Partitioned || len(st.Attempts) > 0 || len(st.Unreachable) > 0
 	if lacksEntries || lacksLinks || st.StoreError != nil || st.AddressError != nil {
 		return fmt.Errorf("node %d has the status %+v", st.NodeID, st)
 	}

@@ -14,17 +14,13 @@ import (
 // waitingOperations returns the operations that wait until a manual clock has advanced.
 func waitingOperations() []operation {
 	const ( // the rows of the list in docs/testing.md
-		startup   = "`WaitJoined`, `WaitCaughtUp`, `WaitReady` and `WaitMissing` in a new cluster"
+		startup   = "`WaitReady` and `WaitMissing` in a new cluster"
 		links     = "the links that `Replicas: 2` requires of a new node"
 		writeRate = "a write beyond `Limits.WriteRate`"
 		reports   = "the reports of counters and rate limiters"
 		takeover  = "the takeover or end of a key that several nodes have announced"
 	)
 	return []operation{
-		{name: "WaitJoined", listed: startup, drive: needs(5 * time.Second), prepare: direct(func(ctx context.Context, e *cluster) error {
-			return errOf(e.c.WaitJoined(ctx))
-		})},
-		{name: "WaitCaughtUp", listed: startup, drive: needs(5 * time.Second), prepare: func(e *cluster) action { return e.c.WaitCaughtUp }},
 		{name: "WaitReady", listed: startup, drive: needs(5 * time.Second), prepare: func(e *cluster) action { return e.c.WaitReady }},
 		{name: "WaitMissing", listed: startup, drive: needs(5 * time.Second), prepare: direct(func(ctx context.Context, e *cluster) error {
 			return errOf(e.c.WaitMissing(ctx))

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
@@ -170,8 +171,8 @@ func TestBootstrappedNodeStartsAlone(t *testing.T) {
 		n.log.Reset()
 		time.Sleep(10 * time.Minute)
 		w.wantNoWarning(n.name, n.log)
-		if s := n.Status(); s.Partitioned || !s.CaughtUp || n.CheckReady() != nil {
-			w.t.Errorf("Partitioned = %t, CaughtUp = %t and CheckReady = %v, want false, true and nil", s.Partitioned, s.CaughtUp, n.CheckReady())
+		if s := n.Status(); s.Partitioned || !hook.Of(n).IsCaughtUp() || n.CheckReady() != nil {
+			w.t.Errorf("Partitioned = %t, CaughtUp = %t and CheckReady = %v, want false, true and nil", s.Partitioned, hook.Of(n).IsCaughtUp(), n.CheckReady())
 		}
 	})
 }

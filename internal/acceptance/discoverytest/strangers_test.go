@@ -106,7 +106,7 @@ func TestRefusalIsForgotten(t *testing.T) {
 	}, fanOut)
 }
 
-// A node from gossip.New keeps running after a refusal has ended WaitJoined. Although it is bootstrapped, it is not ready until it
+// A node from gossip.New keeps running after a refusal has ended WaitReady. Although it is bootstrapped, it is not ready until it
 // is bootstrapped again, or the refusals have ended.
 func TestReadinessAfterRefusal(t *testing.T) {
 	t.Parallel()
@@ -123,8 +123,8 @@ func TestReadinessAfterRefusal(t *testing.T) {
 				g, stop := nodetest.StartStop(w.t, cfg)
 				w.stops = append(w.stops, func() { _ = errors.Join(stop(), tr.Close()) })
 				w.check(g.Bootstrap())
-				if joined, err := g.WaitJoined(w.t.Context()); joined {
-					w.t.Fatalf("WaitJoined = true, %v, want false", err)
+				if err := g.WaitReady(w.t.Context()); err == nil {
+					w.t.Fatal("WaitReady = nil, want the refusal")
 				}
 				time.Sleep(5 * time.Minute)
 				if g.CheckReady() == nil {

@@ -350,7 +350,7 @@ func (w *world) wantRecovery(nodes []*node) {
 	w.await("recovered", mergeLimit, func() error {
 		errs := []error{w.apart(nodes)}
 		for _, n := range nodes {
-			errs = append(errs, n.CheckReady(), recoverytest.CheckStatus(n.Status()))
+			errs = append(errs, n.CheckReady(), recoverytest.CheckStatus(n.Gossip, n.Status()))
 		}
 		return errors.Join(errs...)
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // The tests in this file check that resource use is bounded, and that a node reports when one of the bounds may
@@ -165,7 +166,7 @@ func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 			c.stop(i)
 			sent := c.Usage(-1).Bytes
 			c.start(i)
-			c.must(c.App(i).WaitCaughtUp(c.Context()))
+			c.must(hook.Of(c.App(i)).WaitCaughtUp(c.Context()))
 			c.RunFor(time.Second)
 			joins[h/period] = append(joins[h/period], int(c.Usage(-1).Bytes-sent))
 			c.put(i, key(h+live), "v")

@@ -114,8 +114,7 @@ var operations = []func(r request) []any{
 		return all(revision)
 	},
 	func(r request) []any {
-		joined, err := r.WaitJoined(r.ctx)
-		return all(joined, err, r.WaitRestored(r.ctx), r.WaitCaughtUp(r.ctx), r.WaitReady(r.ctx), r.CheckReady())
+		return all(r.WaitRestored(r.ctx), r.WaitReady(r.ctx), r.CheckReady())
 	},
 	func(r request) []any {
 		missing, err := r.WaitMissing(r.ctx)

@@ -21,6 +21,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -111,7 +112,7 @@ func (w *writer) start(cfg gossip.Config) (g *gossip.Gossip, stop func() error) 
 	g, err := gossip.New(cfg)
 	check(w.T, err)
 	stop = g.Start(w.Context())
-	check(w.T, g.WaitCaughtUp(w.Context()))
+	check(w.T, hook.Of(g).WaitCaughtUp(w.Context()))
 	return g, stop
 }
 

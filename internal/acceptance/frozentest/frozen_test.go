@@ -26,6 +26,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -280,7 +281,7 @@ func (m *image) wantAll(ctx context.Context, g *gossip.Gossip) {
 }
 
 func (m *image) wantIdentity(ctx context.Context, g *gossip.Gossip) {
-	check(m.t, g.WaitCaughtUp(ctx))
+	check(m.t, hook.Of(g).WaitCaughtUp(ctx))
 	if got := g.GetNodeID(); m.want.NodeID != 0 && got != m.want.NodeID {
 		m.t.Errorf("the node's ID is %d, want %d", got, m.want.NodeID)
 	}
@@ -431,7 +432,7 @@ func (m *image) rejoin(seeds []resolver.Resolver) {
 		case <-ctx.Done():
 			m.t.Fatal("the node has not dialed its stored peer")
 		}
-		check(m.t, g.WaitCaughtUp(ctx))
+		check(m.t, hook.Of(g).WaitCaughtUp(ctx))
 		time.Sleep(10 * time.Second)
 		m.wantAll(ctx, g)
 		m.wantEntries(ctx, peer)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -77,7 +78,7 @@ func TestNamesInCertificates(t *testing.T) {
 				joining, _, _ := node(name, tt.cert, resolver.Static(addr))
 				joined := make(chan error, 1)
 				if tt.want == nil {
-					go func() { joined <- joining.WaitCaughtUp(t.Context()) }()
+					go func() { joined <- hook.Of(joining).WaitCaughtUp(t.Context()) }()
 				}
 				var err error
 				select {

@@ -158,7 +158,7 @@ func TestOnlyMembersAreAdmitted(t *testing.T) {
 			t.Run("a member", func(t *testing.T) {
 				_, _, addr := node(1, "prod", []tls.Certificate{authority.Issue(t, named("node-1"))})
 				second, _, _ := node(2, "prod", []tls.Certificate{authority.Issue(t, named("node-2"))}, resolver.Static(addr))
-				if err := second.WaitCaughtUp(t.Context()); err != nil {
+				if err := second.WaitReady(t.Context()); err != nil {
 					t.Error(err)
 				}
 			})

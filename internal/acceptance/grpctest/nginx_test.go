@@ -32,7 +32,7 @@ func TestLinkBehindNginx(t *testing.T) {
 				t.Fatal(err)
 			}
 			b, _ := startBehindNginx(t, setting, gossip.Config{Name: "b", Resolvers: seeds})
-			if err := b.WaitCaughtUp(ctx); err != nil {
+			if err := b.WaitReady(ctx); err != nil {
 				t.Fatal(err)
 			}
 			dials := func() uint64 { return a.Stats().Dials + b.Stats().Dials }

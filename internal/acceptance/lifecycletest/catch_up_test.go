@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -199,9 +200,9 @@ func TestCatchUpWaitsForPeerToCatchUp(t *testing.T) {
 					t.Fatalf("the second node holds %d entries, the third %d, want equal parts of %d",
 						had, nodetest.CountInfos(third, "k"), infos)
 				}
-				if second.Status().CaughtUp || third.Status().CaughtUp {
+				if hook.Of(second).IsCaughtUp() || hook.Of(third).IsCaughtUp() {
 					t.Errorf("with %d of %d entries, CaughtUp = %v and %v, want false", had, infos,
-						second.Status().CaughtUp, third.Status().CaughtUp)
+						hook.Of(second).IsCaughtUp(), hook.Of(third).IsCaughtUp())
 				}
 				want := infos
 				if crash {
@@ -260,7 +261,7 @@ func TestLoneNodeCatchesUp(t *testing.T) {
 				cfg.Resolvers, cfg.Store = tt.resolvers(self), tt.store
 				g := start(t, cfg)
 				synctest.Wait()
-				if got := g.Status().CaughtUp; got != (tt.want == 0) {
+				if got := hook.Of(g).IsCaughtUp(); got != (tt.want == 0) {
 					t.Errorf("CaughtUp = %v right after the start", got)
 				}
 				if took := nodetest.WaitCaughtUp(t, g); took < tt.want || took > tt.want+time.Second {
@@ -280,13 +281,13 @@ func TestNodeWithUnreachableSeedsDoesNotCatchUp(t *testing.T) {
 		g, stop := startStop(t, cfg)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := g.WaitCaughtUp(ctx); !errors.Is(err, context.DeadlineExceeded) ||
-			g.Status().CaughtUp {
+		if err := hook.Of(g).WaitCaughtUp(ctx); !errors.Is(err, context.DeadlineExceeded) ||
+			hook.Of(g).IsCaughtUp() {
 			t.Errorf("WaitCaughtUp = %v, CaughtUp = %v, want DeadlineExceeded and false", err,
-				g.Status().CaughtUp)
+				hook.Of(g).IsCaughtUp())
 		}
 		time.AfterFunc(time.Second, func() { _ = stop() })
-		if err := g.WaitCaughtUp(t.Context()); !errors.Is(err, gossip.ErrStopped) {
+		if err := hook.Of(g).WaitCaughtUp(t.Context()); !errors.Is(err, gossip.ErrStopped) {
 			t.Errorf("WaitCaughtUp = %v when the node stops, want ErrStopped", err)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -138,7 +139,7 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 		if got := log.Records("node is no longer isolated", slog.LevelInfo); len(got) != 1 {
 			t.Errorf("%d log lines about the end of the isolation, want 1: %v", len(got), log)
 		}
-		if s := g.Status(); len(s.Attempts) > 0 || !s.Ready {
+		if s := g.Status(); len(s.Attempts) > 0 || !hook.Of(g).IsConnected() {
 			t.Errorf("Status = %+v, want it Ready, without Attempts", s)
 		}
 		before := len(log.Records("no link to any peer", slog.LevelWarn))

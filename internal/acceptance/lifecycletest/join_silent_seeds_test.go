@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -101,7 +102,7 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 				for start := range 20 {
 					c.Start(client)
 					g := c.App(client)
-					joined, err := g.WaitJoined(s.Context())
+					joined, err := hook.Of(g).WaitJoined(s.Context())
 					if _, missing := g.GetInfo("config"); !joined || err != nil || missing != nil {
 						s.Errorf("start %d: WaitJoined = %t, %v, and GetInfo = %v, want the data", start, joined, err, missing)
 					}
@@ -194,7 +195,7 @@ func TestSearchOfSeedsEnds(t *testing.T) {
 		silence(s, 1, silent+1)
 		began := s.Now()
 		c.Start(0)
-		if joined, err := c.App(0).WaitJoined(s.Context()); joined || err != nil || s.Now()-began > 5100*time.Millisecond {
+		if joined, err := hook.Of(c.App(0)).WaitJoined(s.Context()); joined || err != nil || s.Now()-began > 5100*time.Millisecond {
 			s.Errorf("WaitJoined = %t, %v after %v, want false after 5s", joined, err, s.Now()-began)
 		}
 
@@ -225,8 +226,8 @@ func TestSearchOfSeedsIgnoresAnotherCluster(t *testing.T) {
 		}
 		for start := range 10 {
 			c.Start(client)
-			if joined, err := c.App(client).WaitJoined(s.Context()); !joined || err != nil {
-				s.Errorf("start %d: WaitJoined = %t, %v, want true", start, joined, err)
+			if err := c.App(client).WaitReady(s.Context()); err != nil || len(c.App(client).Status().Links) == 0 {
+				s.Errorf("start %d: WaitReady = %v, want nil and a link", start, err)
 			}
 			c.Crash(client)
 			s.RunFor(10 * time.Second)
@@ -240,7 +241,7 @@ func TestSearchOfSeedsIgnoresAnotherCluster(t *testing.T) {
 		refused := 0
 		for range 10 {
 			c.Start(client)
-			if _, err := c.App(client).WaitJoined(s.Context()); errors.Is(err, gossip.ErrOtherCluster) {
+			if _, err := hook.Of(c.App(client)).WaitJoined(s.Context()); errors.Is(err, gossip.ErrOtherCluster) {
 				refused++
 			}
 			c.Crash(client)
@@ -267,8 +268,8 @@ func TestSearchOfSeedsDoesNotHideWrongClusterID(t *testing.T) {
 		for start := range 20 {
 			s.RunFor(time.Second)
 			c.Start(client)
-			if joined, err := c.App(client).WaitJoined(s.Context()); !errors.Is(err, gossip.ErrOtherCluster) {
-				s.Errorf("start %d: WaitJoined = %t, %v, want ErrOtherCluster", start, joined, err)
+			if err := c.App(client).WaitReady(s.Context()); !errors.Is(err, gossip.ErrOtherCluster) {
+				s.Errorf("start %d: WaitReady = %v, want ErrOtherCluster", start, err)
 			}
 			c.Crash(client)
 		}

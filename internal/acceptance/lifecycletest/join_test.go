@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -69,7 +70,7 @@ func TestNodeJoinsDespiteBadResolver(t *testing.T) {
 				cfg.Resolvers = []resolver.Resolver{tt.bad(&cfg)}
 				g := start(t, cfg)
 				pass(time.Minute)
-				if s := g.Status(); s.Partitioned == tt.alone || s.Ready != tt.alone ||
+				if s := g.Status(); s.Partitioned == tt.alone || hook.Of(g).IsConnected() != tt.alone ||
 					len(s.Links) > 0 {
 					t.Errorf("Status = %+v", s)
 				}

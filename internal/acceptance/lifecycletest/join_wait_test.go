@@ -4,25 +4,26 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// joined calls g.WaitJoined and returns its result and how long it took.
+// joined calls the WaitJoined of g's hook.Stages, on which grapevine.Start and grpcresolver rely.
+// It returns the result and how long it took.
 func joined(t *testing.T, g *gossip.Gossip) (bool, time.Duration) {
 	t.Helper()
 	begin := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	is, err := g.WaitJoined(ctx)
+	is, err := hook.Of(g).WaitJoined(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,40 +157,19 @@ func TestNewNodesWaitForSlowSeed(t *testing.T) {
 	})
 }
 
-// TestWaitJoinedRefused checks that WaitJoined returns the reason when a node is refused for a wrong cluster ID or
-// for bad credentials.
-func TestWaitJoinedRefused(t *testing.T) {
-	for _, want := range []error{gossip.ErrOtherCluster, transport.ErrUnauthorized} {
-		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			start(t, config(net, 1))
-			cfg := config(net, 2)
-			if want == gossip.ErrOtherCluster {
-				cfg.ClusterID = "other"
-			} else {
-				cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-					OnDial: func(context.Context, transport.Addr) (transport.Link, error) { return nil, want }}
-			}
-			g := start(t, cfg)
-			if is, err := g.WaitJoined(t.Context()); is || !errors.Is(err, want) || !strings.Contains(err.Error(), "n1") {
-				t.Errorf("WaitJoined = %t, %v; want an error that names n1 and wraps %v", is, err, want)
-			}
-		})
-	}
-}
-
-func TestWaitJoinedEnds(t *testing.T) {
+func TestWaitReadyEnds(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := nodetest.New(t, config(net, 1))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if _, err := g.WaitJoined(ctx); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("WaitJoined before Run = %v, want DeadlineExceeded", err)
+		if err := g.WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("WaitReady before Run = %v, want DeadlineExceeded", err)
 		}
 		if err := g.Start(t.Context())(); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := g.WaitJoined(t.Context()); !errors.Is(err, gossip.ErrStopped) {
-			t.Errorf("WaitJoined after Run = %v, want ErrStopped", err)
+		if err := g.WaitReady(t.Context()); !errors.Is(err, gossip.ErrStopped) {
+			t.Errorf("WaitReady after Run = %v, want ErrStopped", err)
 		}
 	})
 }

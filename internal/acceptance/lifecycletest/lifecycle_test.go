@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -79,7 +80,7 @@ func TestMethodsAfterStop(t *testing.T) {
 				t.Errorf("after stop, %s = %v, want ErrStopped", name, err)
 			}
 		}
-		if s := g.Status(); s.Ready || len(s.Links) > 0 {
+		if s := g.Status(); hook.Of(g).IsConnected() || len(s.Links) > 0 {
 			t.Errorf("after stop, Status = %+v", s)
 		}
 		lost := g.Stats().CommandsDropped
@@ -207,7 +208,7 @@ func TestConnectedAndSentinel(t *testing.T) {
 		if nodetest.IsClosed(b.Connected()) {
 			t.Error("Connected is closed before there is a cluster ID")
 		}
-		if s := b.Status(); s.Ready || !s.Partitioned || s.NodeID != 2 || s.Incarnation == 0 {
+		if s := b.Status(); hook.Of(b).IsConnected() || !s.Partitioned || s.NodeID != 2 || s.Incarnation == 0 {
 			t.Errorf("alone with resolvers: Status = %+v", s)
 		}
 		a, stop := startStop(t, keeper)
@@ -216,19 +217,19 @@ func TestConnectedAndSentinel(t *testing.T) {
 			t.Error("Connected is open although there is a cluster ID")
 		}
 		wantInfo(t, b, gossip.KeySentinel, "test")
-		if s := b.Status(); !s.Ready || s.Partitioned || len(s.Links) != 1 ||
+		if s := b.Status(); !hook.Of(b).IsConnected() || s.Partitioned || len(s.Links) != 1 ||
 			s.Links[0].Peer.NodeID != 1 || !s.Links[0].Admitted {
 			t.Errorf("linked: Status = %+v", s)
 		}
 		c := start(t, config(net, 3))
 		pass(time.Minute) // node 1 keeps refreshing the sentinel
-		if s := c.Status(); !s.Ready {
+		if s := c.Status(); !hook.Of(c).IsConnected() {
 			t.Errorf("with the keeper: Status = %+v", s)
 		}
 		mustStop(t, stop)
 		pass(time.Minute)
 		for _, g := range []*gossip.Gossip{b, c} {
-			if s := g.Status(); s.Ready || !s.Partitioned || len(s.Links) != 1 {
+			if s := g.Status(); hook.Of(g).IsConnected() || !s.Partitioned || len(s.Links) != 1 {
 				t.Errorf("without the keeper: Status = %+v", s)
 			}
 			if !nodetest.IsClosed(g.Connected()) {
@@ -242,7 +243,7 @@ func TestLeave(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b, c := start(t, config(net, 1)), start(t, config(net, 2)), start(t, config(net, 3))
 		pass(time.Second)
-		if !a.Status().Ready {
+		if !hook.Of(a).IsConnected() {
 			t.Error("node 1 is not ready")
 		}
 		peers, err := a.Leave(t.Context())
@@ -250,7 +251,7 @@ func TestLeave(t *testing.T) {
 			t.Errorf("Leave = %d, %v, want 2 peers", peers, err)
 		}
 		// Node 1 has no resolvers, so it must not consider itself partitioned.
-		if s := a.Status(); s.Ready || s.Partitioned {
+		if s := a.Status(); hook.Of(a).IsConnected() || s.Partitioned {
 			t.Errorf("after Leave, Status is %+v, want one that is neither ready nor partitioned",
 				s)
 		}
@@ -307,7 +308,7 @@ func TestSetResolvers(t *testing.T) {
 		cfg.Resolvers = nil
 		g, h := start(t, a), start(t, cfg)
 		pass(10 * time.Second)
-		if s := h.Status(); !s.Ready || s.Partitioned || len(s.Links) > 0 {
+		if s := h.Status(); !hook.Of(h).IsConnected() || s.Partitioned || len(s.Links) > 0 {
 			t.Errorf("without resolvers: Status = %+v", s)
 		}
 		if err := h.SetResolvers([]resolver.Resolver{nil}); !errors.Is(err, gossip.ErrConfig) {
@@ -345,7 +346,7 @@ func TestResolversSetBeforeStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer g.Start(t.Context())()
-		if err := g.WaitCaughtUp(t.Context()); err != nil {
+		if err := hook.Of(g).WaitCaughtUp(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := g.GetInfo("k"); err != nil {

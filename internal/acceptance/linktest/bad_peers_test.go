@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -50,7 +51,7 @@ func TestNodeOfOtherClusterIsRefused(t *testing.T) {
 			t.Error("Stats of node 1 does not count the refusal")
 		}
 		wantInfo(t, a, "k", "")
-		if s := g.Status(); s.Ready || len(s.Links) > 0 && s.Links[0].Admitted {
+		if s := g.Status(); hook.Of(g).IsConnected() || len(s.Links) > 0 && s.Links[0].Admitted {
 			t.Errorf("node 3: Status = %+v", s)
 		}
 		unharmed()

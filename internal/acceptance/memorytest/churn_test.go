@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -81,7 +82,7 @@ func startService(t *testing.T) *service {
 	for i := range s.stores {
 		g, addr := s.newNode(fmt.Sprint("server-", i), &s.stores[i])
 		s.seeds, s.nodes, s.stops = append(s.seeds, addr), append(s.nodes, g), append(s.stops, g.Start(ctx))
-		must(t, g.WaitCaughtUp(ctx))
+		must(t, hook.Of(g).WaitCaughtUp(ctx))
 		view, err := members.New(g, nil)
 		must(t, err)
 		_, err = view.Start(ctx)
@@ -111,7 +112,7 @@ func (s *service) runPod(n int) {
 	t, ctx, name := s.t, s.t.Context(), fmt.Sprint("pod-", n)
 	g, addr := s.newNode(name, nil)
 	stop := g.Start(ctx)
-	must(t, g.WaitCaughtUp(ctx))
+	must(t, hook.Of(g).WaitCaughtUp(ctx))
 	must(t, g.Put(ctx, "worker:"+name, nil, &gossip.WriteOptions{Ephemeral: true}))
 	for _, topic := range []string{"jobs", name} {
 		must(t, events.For(g).Publish(ctx, topic, []byte("done"), nil))
@@ -143,7 +144,7 @@ func (s *service) runPod(n int) {
 func (s *service) joinBytes(name string) int {
 	g, _ := s.newNode(name, nil)
 	stop := g.Start(s.t.Context())
-	must(s.t, g.WaitCaughtUp(s.t.Context()))
+	must(s.t, hook.Of(g).WaitCaughtUp(s.t.Context()))
 	time.Sleep(5 * time.Second)
 	n := g.Stats().BytesReceived
 	must(s.t, g.Shutdown(s.t.Context()))

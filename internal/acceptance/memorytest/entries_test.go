@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -35,7 +36,7 @@ func newReplica(tb testing.TB, entries int) *replica {
 	cfg := r.config(1)
 	r.addr = cfg.Transport.Addr()
 	r.Gossip = nodetest.Start(tb, cfg)
-	must(tb, r.WaitCaughtUp(tb.Context()))
+	must(tb, hook.Of(r).WaitCaughtUp(tb.Context()))
 	r.empty = heap.Live()
 	return r
 }
@@ -56,7 +57,7 @@ func (r *replica) fill(ttl time.Duration) float64 {
 	writer, err := gossip.New(cfg)
 	must(r.tb, err)
 	stop := writer.Start(context.Background())
-	must(r.tb, writer.WaitCaughtUp(ctx))
+	must(r.tb, hook.Of(writer).WaitCaughtUp(ctx))
 
 	must(r.tb, writer.AddInfos(ctx, func(yield func(string, gossip.Info) bool) {
 		for i := range r.entries {

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -67,7 +68,7 @@ func (p *pair) start(name string) (*gossip.Gossip, func() error) {
 
 // writeAll calls write for each of n keys, and waits until the receiver has the result.
 func (p *pair) writeAll(g *gossip.Gossip, n int, write func(key string) error) {
-	must(p.t, g.WaitCaughtUp(p.t.Context()))
+	must(p.t, hook.Of(g).WaitCaughtUp(p.t.Context()))
 	for i := range n {
 		must(p.t, write(key(i)))
 		if i%4096 == 0 { // stay below Limits.Commands

@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -59,7 +60,7 @@ func startFleet(t *testing.T, size int) *fleet {
 		f.nodes = append(f.nodes, g)
 		stop := g.Start(context.Background())
 		t.Cleanup(func() { must(t, stop()) })
-		must(t, g.WaitCaughtUp(ctx))
+		must(t, hook.Of(g).WaitCaughtUp(ctx))
 		view, err := members.New(g, nil)
 		must(t, err)
 		_, err = view.Start(ctx)

@@ -44,17 +44,15 @@ func startConfig(net *gossiptest.Network, name string) grapevine.Config {
 
 func TestWaitsSayThatTheNodeWasNotStarted(t *testing.T) {
 	for name, wait := range map[string]func(context.Context, *gossip.Gossip) error{
-		"Put":          func(ctx context.Context, g *gossip.Gossip) error { return g.Put(ctx, "k", nil, nil) },
-		"Sync":         func(ctx context.Context, g *gossip.Gossip) error { return g.Sync(ctx) },
-		"WaitReady":    func(ctx context.Context, g *gossip.Gossip) error { return g.WaitReady(ctx) },
-		"WaitCaughtUp": func(ctx context.Context, g *gossip.Gossip) error { return g.WaitCaughtUp(ctx) },
-		"WaitStored":   func(ctx context.Context, g *gossip.Gossip) error { return g.WaitStored(ctx) },
-		"Shutdown":     func(ctx context.Context, g *gossip.Gossip) error { return g.Shutdown(ctx) },
-		"WaitJoined":   func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.WaitJoined(ctx)) },
-		"WaitFor":      func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.WaitFor(ctx, "k", nil)) },
-		"Revision":     func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.Revision(ctx, "k")) },
-		"Leave":        func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.Leave(ctx)) },
-		"Announce":     func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.Announce(ctx, "k", nil)) },
+		"Put":        func(ctx context.Context, g *gossip.Gossip) error { return g.Put(ctx, "k", nil, nil) },
+		"Sync":       func(ctx context.Context, g *gossip.Gossip) error { return g.Sync(ctx) },
+		"WaitReady":  func(ctx context.Context, g *gossip.Gossip) error { return g.WaitReady(ctx) },
+		"WaitStored": func(ctx context.Context, g *gossip.Gossip) error { return g.WaitStored(ctx) },
+		"Shutdown":   func(ctx context.Context, g *gossip.Gossip) error { return g.Shutdown(ctx) },
+		"WaitFor":    func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.WaitFor(ctx, "k", nil)) },
+		"Revision":   func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.Revision(ctx, "k")) },
+		"Leave":      func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.Leave(ctx)) },
+		"Announce":   func(ctx context.Context, g *gossip.Gossip) error { return errorOf(g.Announce(ctx, "k", nil)) },
 		"Gossip": func(ctx context.Context, g *gossip.Gossip) error {
 			return errorOf(g.Gossip(ctx, new(gossippb.Request)))
 		},

@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 const (
@@ -458,9 +459,10 @@ func (f *fleet) compareAll() *discrepancy {
 		isIncomplete := s.Incomplete && (len(serving) > 1 || f.losses == 0)
 		// Nor can it tell a stuck pod from one that it is cut off from.
 		isCutOff := len(serving) == 1 && f.isSeedMissing()
-		if (!s.Ready || s.Partitioned) && !isCutOff || isIncomplete || s.Withheld > 0 || (err != nil) != p.draining {
-			return differs(p, "status: %v has Ready %v, Partitioned %v, Incomplete %v, Withheld %d and CheckReady %v",
-				p, s.Ready, s.Partitioned, s.Incomplete, s.Withheld, err)
+		isConnected := hook.Of(p.node).IsConnected()
+		if !isConnected && !isCutOff || isIncomplete || s.Withheld > 0 || (err != nil) != p.draining {
+			return differs(p, "status: %v has IsConnected %v, Partitioned %v, Incomplete %v, Withheld %d and CheckReady %v",
+				p, isConnected, s.Partitioned, s.Incomplete, s.Withheld, err)
 		}
 	}
 	return nil

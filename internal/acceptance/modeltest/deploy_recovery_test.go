@@ -46,9 +46,9 @@ func (f *fleet) checkHealth() {
 			s.Incomplete = false
 		}
 		if len(pods) == 1 && f.isSeedMissing() {
-			s.Ready, s.Partitioned, s.Attempts = true, false, nil
+			s.Partitioned, s.Attempts = false, nil
 		}
-		if err := recoverytest.CheckStatus(s); err != nil {
+		if err := recoverytest.CheckStatus(p.node.Gossip, s); err != nil {
 			f.violate(p, "recovery: %v: %v", p, err)
 		}
 	}

@@ -203,7 +203,7 @@ var notWrites = map[string]string{
 	"Gossip": `Callbacks CheckReady Clock Connected Done Explain GetInfo GetInfoProto GetInfosAsJSON GetNodeDescriptor GetNodeID
 		GetNodeIDAddress GetSystemConfig Incoming Infos InfosAfter MaxHops NodeName Outgoing Revision Stats Status Usage WriteInfosAsJSON
 		RegisterCallback RegisterSystemConfigCallback Watch WatchBatches
-		Sync WaitCaughtUp WaitFor WaitJoined WaitMissing WaitReady WaitRestored WaitRevision WaitStored
+		Sync WaitFor WaitMissing WaitReady WaitRestored WaitRevision WaitStored
 		Bar Bootstrap Gossip Join Leave Run SetNodeDescriptor SetResolvers Shutdown Start Stop Unbar`,
 	"Node": `Addr Call Close Handle Members MembersVersion Subscribe WatchMembers`,
 	"Key":  `Follow FollowFamily For Read ReadFamily ShowAsJSON String Suffix View WaitFor`,

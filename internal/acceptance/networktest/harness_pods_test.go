@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -183,7 +184,7 @@ func startUnawaited(ctx context.Context, cfg grapevine.Config) (*grapevine.Node,
 	cfg.Setup = func(n *grapevine.Node) error { created <- n; return nil }
 	go grapevine.Start(context.Background(), cfg)
 	n := <-created
-	_, err := n.WaitJoined(ctx)
+	_, err := hook.Of(n).WaitJoined(ctx)
 	return n, err
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -157,7 +158,7 @@ func (s *site) restart(id int) bool {
 	s.end(s.all[id])
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	return s.start(id).WaitCaughtUp(ctx) == nil
+	return hook.Of(s.start(id)).WaitCaughtUp(ctx) == nil
 }
 
 func (s *site) running() (all []*server) {

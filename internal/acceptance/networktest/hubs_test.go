@@ -15,6 +15,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -67,8 +68,8 @@ func writeOnTime(t *testing.T, d time.Duration, writers, readers []*server) {
 // linkedTo returns an error unless each server in all has links to exactly n hubs, and is ready.
 func linkedTo(n int, all ...*server) error {
 	for _, p := range all {
-		if out := p.Outgoing(); len(out) != n || !p.Status().Ready {
-			return fmt.Errorf("server %d has links to %v, want %d; ready: %v", p.id, out, n, p.Status().Ready)
+		if out := p.Outgoing(); len(out) != n || !hook.Of(p).IsConnected() {
+			return fmt.Errorf("server %d has links to %v, want %d; ready: %v", p.id, out, n, hook.Of(p).IsConnected())
 		}
 	}
 	return nil
@@ -303,8 +304,8 @@ func TestSpokeWithoutSeedsIsNotReady(t *testing.T) {
 	play(t, func(t *testing.T, s *site) {
 		s.configure = func(_ int, c *gossip.Config) { c.DialOnly, c.Resolvers = true, nil }
 		p := s.grow(4, 4)[0]
-		if log := p.log.String(); p.Status().Ready || !strings.Contains(log, "cannot join without seeds") {
-			t.Errorf("Ready is %v, want false and a warning; the log is:\n%s", p.Status().Ready, log)
+		if log := p.log.String(); hook.Of(p).IsConnected() || !strings.Contains(log, "cannot join without seeds") {
+			t.Errorf("IsConnected = %v, want false and a warning; the log is:\n%s", hook.Of(p).IsConnected(), log)
 		}
 	})
 }

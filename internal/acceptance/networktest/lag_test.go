@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // dropLargePackets drops packets above mtu bytes between the nodes with an ID of at least first and the others.
@@ -98,8 +99,8 @@ func TestLagOnAPathThatDropsLargePackets(t *testing.T) {
 				}
 				for range 70 {
 					time.Sleep(time.Second)
-					if st := p.Status(); !st.Lag.Stalled || st.Lag.Since != since || !st.CaughtUp {
-						t.Fatalf("after %v: Lag = %+v, CaughtUp = %v, want a stall since %v, and true", time.Since(began), st.Lag, st.CaughtUp, since)
+					if st := p.Status(); !st.Lag.Stalled || st.Lag.Since != since || !hook.Of(p).IsCaughtUp() {
+						t.Fatalf("after %v: Lag = %+v, CaughtUp = %v, want a stall since %v, and true", time.Since(began), st.Lag, hook.Of(p).IsCaughtUp(), since)
 					}
 					if lag := p.Status().Lag; c.origins == 0 && (lag.Writes == 0 || lag.Peer == 0) {
 						t.Fatalf("after %v: Lag = %+v, want the number of writes and a peer that has them", time.Since(began), lag)
@@ -154,8 +155,8 @@ func TestLagOnASlowLine(t *testing.T) {
 		for left := uint64(500); left > 150; {
 			time.Sleep(3 * time.Second)
 			st := p.Status()
-			if st.CaughtUp || st.Lag.Stalled || st.Lag.Writes == 0 || st.Lag.Writes >= left {
-				t.Fatalf("CaughtUp = %v, Lag = %+v, want a joining node with fewer than %d writes to go", st.CaughtUp, st.Lag, left)
+			if hook.Of(p).IsCaughtUp() || st.Lag.Stalled || st.Lag.Writes == 0 || st.Lag.Writes >= left {
+				t.Fatalf("CaughtUp = %v, Lag = %+v, want a joining node with fewer than %d writes to go", hook.Of(p).IsCaughtUp(), st.Lag, left)
 			}
 			left = st.Lag.Writes
 			p.wantVerdict(t, "still catching up", "Writes still to arrive")
@@ -165,8 +166,8 @@ func TestLagOnASlowLine(t *testing.T) {
 
 		must(t, writer.fill("more:", 1000, 10_000, 0))
 		time.Sleep(10 * time.Second)
-		if st := p.Status(); !st.Ready || !st.CaughtUp || st.Lag.Since.IsZero() || st.Lag.Stalled || st.Lag.Peer != 1 {
-			t.Errorf("Ready = %v, CaughtUp = %v, Lag = %+v, want a ready node that is behind and advancing", st.Ready, st.CaughtUp, st.Lag)
+		if st := p.Status(); !hook.Of(p).IsConnected() || !hook.Of(p).IsCaughtUp() || st.Lag.Since.IsZero() || st.Lag.Stalled || st.Lag.Peer != 1 {
+			t.Errorf("IsConnected = %v, CaughtUp = %v, Lag = %+v, want a ready node that is behind and advancing", hook.Of(p).IsConnected(), hook.Of(p).IsCaughtUp(), st.Lag)
 		}
 		p.wantVerdict(t, "is behind its peers and is catching up", "Missing writes: at least")
 		if log := p.log.String(); !strings.Contains(log, "this node is behind its peers and is catching up; the named peer has") {
@@ -229,7 +230,7 @@ func TestProgressEndsWithCatchingUp(t *testing.T) {
 		s.rate = 2 * mbit
 		p := s.start(2)
 		within(t, 5*time.Second, "the node catches up", func() error {
-			if st := p.Status(); !st.CaughtUp {
+			if st := p.Status(); !hook.Of(p).IsCaughtUp() {
 				return fmt.Errorf("lag is %+v", st.Lag)
 			}
 			return nil

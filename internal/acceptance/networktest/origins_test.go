@@ -243,7 +243,7 @@ func TestRefusedNodeKeepsTrying(t *testing.T) {
 		must(t, pastRun(servers[0].Gossip, 0))
 		time.Sleep(time.Second)
 		late := s.start(4)
-		_, err := late.WaitJoined(t.Context())
+		err := late.WaitReady(t.Context())
 		wantOriginsError(t, err, "Limits.Origins of the peer is 4")
 		wantOriginsError(t, late.CheckReady(), "Limits.Origins of the peer is 4")
 		_, err = late.Join(t.Context(), address(1))

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -189,7 +190,7 @@ func TestQuietLinksWithFailedMember(t *testing.T) {
 		before := s.Usage(-1).Frames
 		for range 100 {
 			s.RunFor(time.Second)
-			if got := c.App(0).Status(); got.Partitioned || got.Lag.Writes > 0 || !got.Ready || len(c.App(0).Members()) != size-1 {
+			if got := c.App(0).Status(); got.Partitioned || got.Lag.Writes > 0 || !hook.Of(c.App(0)).IsConnected() || len(c.App(0).Members()) != size-1 {
 				s.Fatalf("an idle node has the members %v and the status %+v", c.App(0).Members(), got)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -60,7 +61,7 @@ func TestRollingUpdateToALimitBelowTheData(t *testing.T) {
 				small := d.start(podLimits(tt.limits), unawaited)
 				time.Sleep(30 * time.Second)
 				wantNotReady(t, small.CheckReady(), tt.setting)
-				if got := small.Status().CaughtUp; got != tt.wantCaughtUp {
+				if got := hook.Of(small).IsCaughtUp(); got != tt.wantCaughtUp {
 					t.Errorf("CaughtUp = %t, want %t", got, tt.wantCaughtUp)
 				}
 				for _, p := range old {
@@ -275,7 +276,7 @@ func TestIsolatedPodsAreNotReady(t *testing.T) {
 		time.Sleep(2 * time.Minute)
 		for _, p := range fresh {
 			wantNotReady(t, p.CheckReady(), old[0].m.addr)
-			if !p.Status().CaughtUp {
+			if !hook.Of(p).IsCaughtUp() {
 				t.Error("the pod has not caught up with the other new pods")
 			}
 		}

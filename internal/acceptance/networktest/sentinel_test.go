@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -15,8 +16,8 @@ import (
 // haveSentinel returns an error unless every server in all has a live sentinel and is ready.
 func haveSentinel(all ...*server) error {
 	for _, p := range all {
-		if _, err := p.GetInfo(gossip.KeySentinel); err != nil || !p.Status().Ready {
-			return fmt.Errorf("server %d: sentinel: %v; ready: %v", p.id, err, p.Status().Ready)
+		if _, err := p.GetInfo(gossip.KeySentinel); err != nil || !hook.Of(p).IsConnected() {
+			return fmt.Errorf("server %d: sentinel: %v; ready: %v", p.id, err, hook.Of(p).IsConnected())
 		}
 	}
 	return nil
@@ -66,7 +67,7 @@ func TestSentinelAfterRollingUpdatesOfOneServer(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		s.configure = func(id int, cfg *gossip.Config) { cfg.Resolvers = seeds(id - 1) }
 		for id := 2; id <= 4; id++ {
-			must(t, s.start(id).WaitCaughtUp(t.Context()))
+			must(t, hook.Of(s.start(id)).WaitCaughtUp(t.Context()))
 			s.leave(s.all[id-1])
 			time.Sleep(15 * time.Second)
 		}

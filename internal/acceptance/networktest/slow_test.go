@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // scaled divides a line rate, a buffer or an amount of data by eight, unless GRAPEVINE_FULL is set. That leaves most
@@ -176,7 +177,7 @@ func TestJoinOverThinLine(t *testing.T) {
 				lineTime := time.Duration(size) * time.Second / time.Duration(s.rate)
 				began, joiner := time.Now(), s.start(6)
 				within(t, time.Second, "the joiner knows all members", func() error { return living(s.running()...) })
-				must(t, joiner.WaitCaughtUp(t.Context()))
+				must(t, hook.Of(joiner).WaitCaughtUp(t.Context()))
 				took := time.Since(began)
 				time.Sleep(10 * time.Second)
 				copies := float64(joiner.Stats().BytesReceived) / float64(size)

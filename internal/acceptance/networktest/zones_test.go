@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // forEachSize runs f on three equal zones, for each cluster size and a few seeds. The largest size needs
@@ -385,7 +386,7 @@ func TestJoinsStayInZoneDuringARollout(t *testing.T) {
 				})
 				seed = prepare(s)
 				for _, p := range []*server{s.start(8), s.start(10), s.start(12)} {
-					must(t, p.WaitCaughtUp(t.Context()))
+					must(t, hook.Of(p).WaitCaughtUp(t.Context()))
 				}
 				s.change(func() { s.tap = nil })
 				if crossed > size/2 {

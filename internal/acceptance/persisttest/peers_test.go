@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -69,7 +70,7 @@ func TestRestartWithoutDiscovery(t *testing.T) {
 				g := start(t, cfg)
 				pass(tt.in)
 				wantInfo(t, g, "k", "v")
-				if s := g.Status(); !s.Ready {
+				if s := g.Status(); !hook.Of(g).IsConnected() {
 					t.Errorf("Status = %+v, want it ready", s)
 				}
 			})
@@ -95,7 +96,7 @@ func TestStoreWithoutPeers(t *testing.T) {
 		start(t, config(net, 2))
 		pass(10 * time.Second)
 		s := g.Status()
-		if !s.Ready || s.Incarnation <= last || s.Incarnation > last+1<<20 {
+		if !hook.Of(g).IsConnected() || s.Incarnation <= last || s.Incarnation > last+1<<20 {
 			t.Errorf("Status = %+v, want it ready with an incarnation soon after %d", s, last)
 		}
 		if strings.Contains(log.String(), "peer addresses") {
@@ -282,7 +283,7 @@ func TestUnreadableStoredPeersAreIgnored(t *testing.T) {
 				cfg.Logger = log.Logger(slog.LevelDebug)
 				g := start(t, cfg)
 				pass(10 * time.Minute)
-				if s := g.Status(); !s.Ready {
+				if s := g.Status(); !hook.Of(g).IsConnected() {
 					t.Errorf("Status = %+v, want it ready", s)
 				}
 				if got := strings.Count(log.String(),

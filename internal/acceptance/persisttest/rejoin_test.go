@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -101,7 +102,7 @@ func (r *restart) stopWithSeed() {
 func (r *restart) waitJoined() (joined bool, took time.Duration) {
 	r.t.Helper()
 	began := time.Now()
-	joined, err := r.node.WaitJoined(r.t.Context())
+	joined, err := hook.Of(r.node).WaitJoined(r.t.Context())
 	if err != nil {
 		r.t.Fatalf("WaitJoined: %v", err)
 	}
@@ -316,7 +317,7 @@ func TestRefusalsBesideFormerPeers(t *testing.T) {
 				tt.change(&peer)
 				start(t, peer)
 				r.start(r.config(3, "moved", tt.seeds))
-				if _, err := r.node.WaitJoined(t.Context()); !errors.Is(err, tt.want) {
+				if _, err := hook.Of(r.node).WaitJoined(t.Context()); !errors.Is(err, tt.want) {
 					t.Errorf("WaitJoined = %v, want %v", err, tt.want)
 				}
 			})
@@ -349,7 +350,7 @@ func TestLastNodeCatchesUpBesideStranger(t *testing.T) {
 				}
 				r.start(cfg)
 				pass(65 * time.Second)
-				if !r.node.Status().CaughtUp {
+				if !hook.Of(r.node).IsCaughtUp() {
 					t.Error("the node has not caught up after a minute")
 				}
 			})

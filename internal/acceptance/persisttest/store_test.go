@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -191,11 +192,11 @@ func TestNodeJoinsOnlyOnceStoreWorks(t *testing.T) {
 			t.Errorf("Stats counts %d errors and %d frames, want 3 and 0", got.StoreErrors,
 				got.FramesSent)
 		}
-		if s := g.Status(); s.Ready || s.Incarnation != 0 {
+		if s := g.Status(); hook.Of(g).IsConnected() || s.Incarnation != 0 {
 			t.Errorf("Status = %+v", s)
 		}
 		pass(time.Second)
-		if s := g.Status(); !s.Ready || s.Incarnation == 0 {
+		if s := g.Status(); !hook.Of(g).IsConnected() || s.Incarnation == 0 {
 			t.Errorf("Status = %+v, want it ready", s)
 		}
 	})

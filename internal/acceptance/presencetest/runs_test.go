@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
@@ -152,7 +153,7 @@ func TestPartitionOfManyUsers(t *testing.T) {
 
 		// The descriptor is now the last write of pod 2, so a pod that joins receives the entries first.
 		f.restart(1)
-		f.must(f.App(1).WaitCaughtUp(f.within(time.Minute)))
+		f.must(hook.Of(f.App(1)).WaitCaughtUp(f.within(time.Minute)))
 		if n := nodetest.CountInfos(f.App(1).Gossip, "online:"); n != users {
 			f.s.Errorf("a pod that has just caught up lists %d users, want %d", n, users)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 func TestEveryReadSeesOwnWrite(t *testing.T) {
@@ -232,7 +233,7 @@ func TestStatusIncludesAcceptedWrites(t *testing.T) {
 		infos, bytes := int64(s.Infos-base.Infos), (s.Bytes-base.Bytes)/size
 		r.want(least <= min(infos, bytes) && max(infos, bytes) <= most,
 			"Status has %d new entries and the bytes of %d, want %d to %d", infos, bytes, least, most)
-		r.want(s.CaughtUp, "CaughtUp has become false")
+		r.want(hook.Of(n).IsCaughtUp(), "CaughtUp has become false")
 	}
 	for range 2 {
 		r.loop(scaled(500), func(i int64) {

@@ -49,7 +49,7 @@ func activityOf(opts *Options) *stalls.Activity {
 	switch {
 	case opts.Callback != nil:
 		return &stalls.Activity{Name: opts.Name, Hint: "the callback gets no further changes, and Sync and WaitReady wait for it; " +
-			"do not call those, WaitJoined or Node.Join from a callback, and move work that blocks to another goroutine"}
+			"do not call those or Node.Join from a callback, and move work that blocks to another goroutine"}
 	case opts.Sync:
 		return &stalls.Activity{Name: opts.Name, Hint: "Sync and WaitReady wait for the consumer of this watch, as its options ask; " +
 			"keep iterating, and do not call those from the loop"}

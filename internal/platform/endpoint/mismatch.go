@@ -2,8 +2,8 @@ package endpoint
 
 import "errors"
 
-// These errors mean that only one of two nodes uses TLS. They do not wrap transport.ErrUnauthorized, because
-// Gossip.WaitJoined would then fail in programs that turn on TLS with a rolling restart.
+// These errors mean that only one of two nodes uses TLS. They do not wrap transport.ErrUnauthorized, because no
+// credentials were checked. Gossip.WaitReady adds that error.
 var (
 	ErrTLSRequired   = errors.New("the peer requires TLS")
 	ErrPlaintextPeer = errors.New("the peer does not use TLS")

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -30,11 +31,11 @@ func WaitCaughtUp(t *testing.T, g *gossip.Gossip) time.Duration {
 	begin := time.Now()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if err := g.WaitCaughtUp(ctx); err != nil {
+	if err := hook.Of(g).WaitCaughtUp(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if !g.Status().CaughtUp {
-		t.Errorf("node %d: Status.CaughtUp = false after WaitCaughtUp", g.GetNodeID())
+	if !hook.Of(g).IsCaughtUp() {
+		t.Errorf("node %d: IsCaughtUp = false after WaitCaughtUp", g.GetNodeID())
 	}
 	return time.Since(begin)
 }

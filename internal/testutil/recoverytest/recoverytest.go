@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // These times are in ping intervals, which are seconds by default.
@@ -101,7 +102,7 @@ func (c Cluster) checkNodes() error {
 	}
 	slices.Sort(running)
 	for _, g := range c.Nodes {
-		if err := CheckStatus(g.Status()); err != nil {
+		if err := CheckStatus(g, g.Status()); err != nil {
 			return fmt.Errorf("node %d: %w", g.GetNodeID(), err)
 		}
 		if got := alive(g); !slices.Equal(got, running) {
@@ -129,17 +130,19 @@ func alive(g *gossip.Gossip) (ids []gossip.NodeID) {
 	return ids
 }
 
-// CheckStatus returns an error that names each field of s that reports a problem.
-func CheckStatus(s gossip.Status) error {
+// CheckStatus returns an error that names each problem of g, whose status is s.
+func CheckStatus(g *gossip.Gossip, s gossip.Status) error {
+	isConnected := hook.Of(g).IsConnected() || g.Status().Partitioned // s decides whether a partition is a problem
+	isCaughtUp := hook.Of(g).IsCaughtUp()
 	var problems []string
 	for _, field := range []struct {
 		name  string
 		value any
 		isBad bool
 	}{
-		{"Ready", s.Ready, !s.Ready},
+		{"IsConnected", isConnected, !isConnected},
+		{"IsCaughtUp", isCaughtUp, !isCaughtUp},
 		{"Partitioned", s.Partitioned, s.Partitioned},
-		{"CaughtUp", s.CaughtUp, !s.CaughtUp},
 		{"Lag", s.Lag, s.Lag != gossip.Lag{}},
 		{"Withheld", s.Withheld, s.Withheld > 0},
 		{"Incomplete", s.Incomplete, s.Incomplete},
@@ -180,7 +183,7 @@ func (c Cluster) CheckWrites(prefix string) error {
 		if err := g.WaitStored(ctx); err != nil && !errors.Is(err, gossip.ErrConfig) { // ErrConfig means that KeepInfos is empty
 			return fmt.Errorf("recovery: node %d has not persisted the new writes within %v: %w", g.GetNodeID(), c.pings(writePings), err)
 		}
-		if err := CheckStatus(g.Status()); err != nil {
+		if err := CheckStatus(g, g.Status()); err != nil {
 			return fmt.Errorf("recovery: node %d, after new writes: %w", g.GetNodeID(), err)
 		}
 	}

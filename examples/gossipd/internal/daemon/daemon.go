@@ -22,6 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -191,7 +192,7 @@ func (d *Daemon) run(ctx context.Context, apiAddr string, logs io.Writer) (resul
 //
 // The caller must cancel ctx when the node stops.
 func announceReady(ctx context.Context, g *gossip.Gossip) error {
-	if g.WaitReady(ctx) != nil || ctx.Err() != nil {
+	if nodeview.WaitReadyDespiteRefusals(ctx, g) != nil || ctx.Err() != nil {
 		return nil // the node has stopped, and Run reports the cause
 	}
 	socket := os.Getenv("NOTIFY_SOCKET")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/presence"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 )
 
 // Options holds the settings for rooms and sessions. A zero field selects the default.
@@ -128,7 +129,7 @@ func (s *Service) rosterFor(ctx context.Context, end func()) (*presence.Roster[[
 
 // settle closes s.settled when it is time, unless the daemon stops first.
 func (s *Service) settle() {
-	if s.node.WaitReady(s.ctx) == nil && sleep(s.ctx, s.opts.RestartDelay) {
+	if nodeview.WaitReadyDespiteRefusals(s.ctx, s.node) == nil && sleep(s.ctx, s.opts.RestartDelay) {
 		close(s.settled)
 	}
 }

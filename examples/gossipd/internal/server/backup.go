@@ -27,6 +27,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 )
 
 const (
@@ -281,7 +282,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 func (s *Server) awaitCatchUp(ctx context.Context) {
 	for range catchUpTimeout / readyGrace {
 		wait, cancel := context.WithTimeout(ctx, readyGrace)
-		err := s.Node.WaitCaughtUp(wait)
+		err := nodeview.WaitCaughtUp(wait, s.Node)
 		cancel()
 		if st := s.Node.Status(); err == nil || st.Partitioned || st.Incomplete {
 			return

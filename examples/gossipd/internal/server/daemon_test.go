@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -35,7 +36,7 @@ type daemon struct {
 func startDaemon(t *testing.T, network *gossiptest.Network, name string, configure func(*Server)) *daemon {
 	t.Helper()
 	d := launchDaemon(t, network, name, configure)
-	if err := d.Node.WaitCaughtUp(t.Context()); err != nil {
+	if err := nodeview.WaitCaughtUp(t.Context(), d.Node); err != nil {
 		t.Fatal(err)
 	}
 	settle()

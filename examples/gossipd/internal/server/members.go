@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 )
 
 // MemberRetention is how long a node stays on the member list after it has left the cluster.
@@ -137,7 +138,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), d)
 		defer cancel()
-		_ = s.Node.WaitReady(ctx) // the error is not needed, because the status reports the outcome
+		_ = nodeview.WaitReadyDespiteRefusals(ctx, s.Node) // the error is not needed, because the status reports the outcome
 	}
 	st := s.Node.Status()
 	shown := api.Status{

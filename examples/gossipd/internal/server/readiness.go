@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 )
 
 // The daemon is ready when its node passes [gossip.Gossip.CheckReady]. Until then it answers no read, because a client
@@ -74,7 +75,7 @@ func (s *Server) requireData(ctx context.Context) error {
 	if end := s.graceEnd.Load(); end != nil && time.Now().Before(*end) {
 		ctx, cancel := context.WithDeadline(ctx, *end)
 		defer cancel()
-		_ = s.Node.WaitReady(ctx) // notReady reports the outcome
+		_ = nodeview.WaitReadyDespiteRefusals(ctx, s.Node) // notReady reports the outcome
 	}
 	if why := notReady(s.Node, true); why != "" && !s.wasReady.Load() {
 		return fmt.Errorf("%w, because it is not ready: %s", errMissingKeys, why)

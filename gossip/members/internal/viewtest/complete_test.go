@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// The list must be complete after WaitJoined however late the goroutine that calls Run is scheduled.
-func TestLivingAfterWaitJoined(t *testing.T) {
+// The list must be complete after WaitReady however late the goroutine that calls Run is scheduled.
+func TestLivingAfterWaitReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := gossiptest.NewNode(t, nil)
 		n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: first.Network})
@@ -21,7 +21,7 @@ func TestLivingAfterWaitJoined(t *testing.T) {
 		}
 		check := func(when string) {
 			t.Helper()
-			if _, err := n.WaitJoined(t.Context()); err != nil {
+			if err := n.WaitReady(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if _, ok := view.Member(n.GetNodeID()); !ok || len(view.Living()) != 2 {

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -35,7 +36,7 @@ func (c *cluster) wantSteady(d time.Duration, nodes ...int) {
 	c.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); pass(50 * time.Millisecond) {
 		for _, i := range nodes {
-			if !c.nodes[i].Status().Ready {
+			if !hook.Of(c.nodes[i]).IsConnected() {
 				c.t.Fatalf("node %d is not ready", i+1)
 			}
 		}
