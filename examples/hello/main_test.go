@@ -3,6 +3,8 @@ package main
 import (
 	"bufio"
 	"context"
+	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -20,12 +22,12 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// hello runs the program on a free port until the test ends, and returns the first n lines that it prints.
-func hello(t *testing.T, n int, seeds ...string) (lines []string) {
+// hello runs the program until the test ends, and returns the first n lines that it prints.
+func hello(t *testing.T, n int, listen string, seeds []string) (lines []string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, os.Args[0], seeds...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), "HELLO_MAIN=1", "LISTEN=127.0.0.1:0"), os.Stderr
+	cmd.Env, cmd.Stderr = append(os.Environ(), "HELLO_MAIN=1", "LISTEN="+listen), os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -42,23 +44,34 @@ func hello(t *testing.T, n int, seeds ...string) (lines []string) {
 	return lines
 }
 
-// TestReadme runs two nodes, and checks that the README shows their output, apart from the ports.
+// freeAddrs returns two loopback addresses that are not in use, in the order in which the program prints them.
+func freeAddrs(t *testing.T) (addrs []string) {
+	for range 2 {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		addrs = append(addrs, l.Addr().String())
+	}
+	slices.Sort(addrs)
+	return addrs
+}
+
+// TestReadme runs two nodes with the same seeds, and checks that the README shows their commands and output, apart from the ports.
 func TestReadme(t *testing.T) {
 	readme, err := os.ReadFile("../../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := func(line string) string { return strings.TrimPrefix(strings.Fields(line)[0], "greeting:") }
-	first := hello(t, 1)
-	second := hello(t, 2, address(first[0]))
-	if second[1] == first[0] { // The lines are sorted by port, and the ports are random.
-		slices.Reverse(second)
-	}
-	for _, lines := range [][]string{first, second} {
-		got := strings.NewReplacer(address(first[0])+" ", "127.0.0.1:7946 ", address(second[1])+" ", "127.0.0.1:7947 ").
-			Replace(strings.Join(lines, "\n"))
-		if !strings.Contains(string(readme), " terminal\n"+got+"\n") {
-			t.Errorf("README.md does not show this output:\n%s", got)
+	seeds := freeAddrs(t)
+	ports := strings.NewReplacer(seeds[0], "127.0.0.1:7946", seeds[1], "127.0.0.1:7947")
+	for i, terminal := range []string{"one", "another"} {
+		lines := hello(t, i+1, seeds[i], seeds)
+		session := fmt.Sprintf("$ LISTEN=%s go run ./examples/hello %s  # in %s terminal\n%s\n",
+			seeds[i], strings.Join(seeds, " "), terminal, strings.Join(lines, "\n"))
+		if got := ports.Replace(session); !strings.Contains(string(readme), got) {
+			t.Errorf("README.md does not show this session:\n%s", got)
 		}
 	}
 }

@@ -31,7 +31,7 @@ type Options struct {
 	// Persist, Zone, Setup and Logger. The node's identity, metadata, network and seeds come from memberlist, and
 	// setting them is an error. Setup is called again for each node that replaces a stopped one.
 	//
-	// If [Memberlist.Grapevine] would return nil for lack of a key, setting Setup, Dir or Store is an error that wraps
+	// If [Memberlist.Grapevine] would return nil because there is no key, setting Setup, Dir or Store is an error that wraps
 	// gossip.ErrConfig. Set AllowPlaintext if you trust everyone on the network. On a bridge, that field only permits the use
 	// of the node; memberlist's settings decide which links are encrypted.
 	Configure func(*grapevine.Config)

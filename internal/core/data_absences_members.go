@@ -22,7 +22,7 @@ type witness struct {
 	// members. A member that still runs was not absent. Any other may have gone missing while no node was watching.
 	former map[uint64]*Record
 
-	// untracked holds the IDs of the live members that lack wire.CapAbsences. Such a member neither passes the list on nor ends
+	// untracked holds the IDs of the live members that do not have wire.CapAbsences. Such a member neither passes the list on nor ends
 	// its own absences.
 	untracked map[uint64]bool
 

@@ -103,7 +103,7 @@ func TestVisitorBehindHAProxy(t *testing.T) {
 	})
 }
 
-// TestDeployBehindNginx restarts three servers in turn by the steps of "Behind nginx" in docs/reference/lifecycle.md, while
+// TestDeployBehindNginx restarts three servers in turn by the steps of "Behind nginx" in docs/operations.md, while
 // clients send POST requests, which neither nginx nor the clients repeat. None may fail.
 func TestDeployBehindNginx(t *testing.T) {
 	const restarts, none = 30, -1
