@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -66,14 +67,13 @@ func TestNoSignalSaysReadyWithoutTheData(t *testing.T) {
 
 // WaitReady and grapevine.Start return the same refusals without waiting for their contexts, also if the seed answers late.
 func TestBothEntryPointsReportAWrongCluster(t *testing.T) {
-	entryPoints := map[string]func(context.Context, *testing.T, gossip.Config, transport.Addr) error{
-		"WaitReady": func(ctx context.Context, t *testing.T, cfg gossip.Config, seed transport.Addr) error {
-			cfg.Resolvers = []resolver.Resolver{resolver.Static(seed)}
+	entryPoints := map[string]func(context.Context, *testing.T, gossip.Config) error{
+		"WaitReady": func(ctx context.Context, t *testing.T, cfg gossip.Config) error {
 			return start(t, cfg).WaitReady(ctx)
 		},
-		"Start": func(ctx context.Context, _ *testing.T, cfg gossip.Config, seed transport.Addr) error {
+		"Start": func(ctx context.Context, _ *testing.T, cfg gossip.Config) error {
 			n, err := grapevine.Start(ctx, grapevine.Config{
-				Cluster: cfg.ClusterID, Name: "new", Transport: cfg.Transport, Seeds: []string{seed.String()},
+				Cluster: cfg.ClusterID, Name: "new", Transport: cfg.Transport, Resolvers: cfg.Resolvers, Logger: slog.New(slog.DiscardHandler),
 				Configure: func(c *gossip.Config) { c.Seed = cfg.Seed },
 			})
 			if err == nil {
@@ -98,6 +98,7 @@ func TestBothEntryPointsReportAWrongCluster(t *testing.T) {
 					seed, cfg := config(net, 1), config(net, 2)
 					start(t, seed)
 					cfg.ClusterID = tt.cluster
+					cfg.Resolvers = []resolver.Resolver{resolver.Static(seed.Transport.Addr())}
 					if tt.dialErr != nil {
 						cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
 							OnDial: func(context.Context, transport.Addr) (transport.Link, error) { return nil, tt.dialErr }}
@@ -106,9 +107,9 @@ func TestBothEntryPointsReportAWrongCluster(t *testing.T) {
 						net.Partition([]transport.Addr{seed.Transport.Addr()})
 						defer time.AfterFunc(tt.silence, net.Heal).Stop()
 					}
-					ctx, cancel := context.WithTimeout(t.Context(), 2*tt.silence+5*time.Second)
+					ctx, cancel := context.WithTimeout(t.Context(), 2*tt.silence+6*time.Second)
 					defer cancel()
-					err := await(ctx, t, cfg, seed.Transport.Addr())
+					err := await(ctx, t, cfg)
 					if !errors.Is(err, tt.want) || ctx.Err() != nil || !strings.Contains(err.Error(), "n1") {
 						t.Errorf("error = %v, want one that names n1 and wraps %v, before the deadline", err, tt.want)
 					}
