@@ -1,6 +1,6 @@
 // Package nodeview finds the member list that a grapevine.Node keeps, and its rate limiters, given only its
 // *gossip.Gossip. The status page and the metrics use them, so that a program need not run a second list or register
-// each limiter.
+// each limiter. It also shows the metrics and gossipd the stages of a node's start.
 //
 // Package gossip/metrics is a separate module that imports this package. A change to [Of], [Limiters] or [Limiter]
 // therefore forces its users to upgrade both modules together, which the changelog must say.

@@ -29,9 +29,10 @@ const (
 	drivers = `\./(transport|resolver|storage)/.*` // the implementations of the plugins
 	node    = `\./gossip|\./internal/node/.*`
 	kit     = `\./(gossiptest|internal/(sim|testutil|lint))(/.*)?`
-	users   = `\./(examples|internal/thirdparty)/.*` // the code that uses the library as any other program would
-	sizing  = `\./examples/gossipd/internal/config`  // sizes gossipd for its memory
-	library = `[^./]+\.[^/]+/.*`                     // any package outside the standard library and this repository
+	users   = `\./(examples|internal/thirdparty)/.*`               // the code that uses the library as any other program would
+	sizing  = `\./examples/gossipd/internal/config`                // sizes gossipd for its memory
+	waiting = `\./examples/gossipd/internal/(daemon|rooms|server)` // the packages that wait for a stage of the start
+	library = `[^./]+\.[^/]+/.*`                                   // any package outside the standard library and this repository
 )
 
 // forbidden lists the dependencies that packages must not have. Test files are exempt, except in the examples.
@@ -87,10 +88,14 @@ var forbidden = []struct {
 		from: `.*`, exceptFrom: kit + `|` + users, to: `github.com/google/go-cmp/.*`,
 		why: "production code does not link test code",
 	},
-	{from: users, exceptFrom: sizing, to: `\./internal/.*`, direct: true, why: "examples and comparisons use only the public API"},
+	{from: users, exceptFrom: sizing + `|` + waiting, to: `\./internal/.*`, direct: true, why: "examples and comparisons use only the public API"},
 	{
 		from: sizing, to: `\./internal/.*`, exceptTo: `\./internal/platform/memlimit`, direct: true,
 		why: "gossipd shares only the detection of memory limits with the library",
+	},
+	{
+		from: waiting, to: `\./internal/.*`, exceptTo: `\./internal/nodeview`, direct: true,
+		why: "gossipd's server sees only the stages of a node's start beyond the public API",
 	},
 }
 
