@@ -1,0 +1,4 @@
+// Package livestest starts and stops clusters in the ways that their operators do, with the default settings and in virtual time.
+// Each such history is called a life. The tests check how long a start takes, what a node serves once it is ready, and what a
+// stop reports.
+package livestest
