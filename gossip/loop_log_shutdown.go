@@ -19,8 +19,8 @@ type shutdownLog struct {
 	isHandingOver bool // the node has handled an OpLeave
 	hasLeft       bool // the first OpLeave deleted the node's descriptor
 
-	interruption  error // why Shutdown or Stop returned before its last step, or nil
-	isUnconfirmed bool
+	interruption error // why Shutdown or Stop returned before its last step, or nil
+	loss         error // why writes may be lost, or nil
 }
 
 // lateLogTimeout is how long the Logger has for the last lines after the shutdown has timed out.
@@ -54,11 +54,11 @@ func (s *shutdownLog) interrupted(err error) {
 }
 
 // unconfirmed logs that no peer has confirmed the node's last writes, unless it has done so before.
-func (s *shutdownLog) unconfirmed() {
-	if s.isUnconfirmed {
+func (s *shutdownLog) unconfirmed(loss error) {
+	if s.loss != nil {
 		return
 	}
-	s.isUnconfirmed = true
+	s.loss = loss
 	s.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "node is stopping before its peers confirmed its last writes"})
 }
 
@@ -68,10 +68,7 @@ func (s *shutdownLog) finish(err error) {
 	if s.isBegun { // otherwise, an error has stopped the node
 		e.Args = append(e.Args, "after", time.Duration(s.now().Mono-s.began).Round(time.Millisecond))
 	}
-	if s.isUnconfirmed {
-		err = errors.Join(err, errUnconfirmed)
-	}
-	e.Err = errors.Join(s.interruption, err)
+	e.Err = errors.Join(s.interruption, err, s.loss)
 	if e.Err != nil {
 		e.Level = slog.LevelWarn
 	}

@@ -68,6 +68,7 @@ type bridge struct {
 	isExposed     atomic.Bool // whether the application has access to the Grapevine node
 	hasCalledJoin atomic.Bool
 	hasLeft       atomic.Bool
+	hasLoggedLoss atomic.Bool // see logLoss
 	isStopping    atomic.Bool
 	stopped       chan struct{} // closed when the first call of shutdown has finished
 }

@@ -41,7 +41,8 @@ func (b *bridge) leave(timeout time.Duration) (err error) {
 			}
 		}
 		close(flushed)
-		_, _ = b.node().Leave(ctx) // best effort: the node logs a missing confirmation, and memberlist announces the departure too
+		_, err := b.node().Leave(ctx)
+		b.logLoss(err) // any other error is harmless, because memberlist announces the departure too
 	}()
 	if headStart > 0 {
 		select {
@@ -105,14 +106,24 @@ func (b *bridge) stopNode() error {
 	if b.casts != nil {
 		b.casts.finish(ctx, false)
 	}
-	_ = node.Stop(ctx) // memberlist's Shutdown does not fail because peers are unreachable
-	return closeNode(node)
+	b.logLoss(node.Stop(ctx)) // memberlist's Shutdown does not fail because peers are unreachable
+	return b.closeNode(node)
 }
 
-// closeNode closes a node. That its last broadcasts may be lost is no error, because memberlist does not report that either.
-func closeNode(node *grapevine.Node) error {
-	if err := node.Close(); !errors.Is(err, gossip.ErrTooFewPeers) {
-		return err
+// logLoss logs err if it is the first to report that the node's writes may be lost. The bridge cannot return that error, because
+// serf abandons its own departure if Leave fails.
+func (b *bridge) logLoss(err error) {
+	if errors.Is(err, gossip.ErrTooFewPeers) && !b.hasLoggedLoss.Swap(true) {
+		b.log.warn("writes may be lost: %v", err)
 	}
-	return nil
+}
+
+// closeNode closes a node. It only logs that writes may be lost, because memberlist returns no such error either.
+func (b *bridge) closeNode(node *grapevine.Node) error {
+	err := node.Close()
+	if errors.Is(err, gossip.ErrTooFewPeers) {
+		b.logLoss(err)
+		return nil
+	}
+	return err
 }
