@@ -159,8 +159,6 @@ func TestCloseIsQuietIfNothingIsLost(t *testing.T) {
 		"wrote an ephemeral entry": cutOff(0, grapevine.Config{}, func(s *site, n *grapevine.Node) {
 			s.must(n.Put(s.Context(), "load:b", nil, &gossip.WriteOptions{Ephemeral: true}))
 		}),
-		"stored its writes": cutOff(0, grapevine.Config{Store: new(storage.Memory), Persist: []string{"flag:"}},
-			func(s *site, n *grapevine.Node) { s.put(n, "flag:pay") }),
 	} {
 		t.Run(name, func(t *testing.T) {
 			onSite(t, func(s *site) { s.must(setUp(s)[0].Close()) })

@@ -1,6 +1,7 @@
 package lifecycletest
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 	"testing"
@@ -41,25 +42,21 @@ func TestStopFlushesLastWritesToPeers(t *testing.T) {
 	})
 }
 
-// TestStopWithoutNewWritesIsImmediate checks that a node without recent writes stops immediately and sends nothing.
-func TestStopWithoutNewWritesIsImmediate(t *testing.T) {
+// TestStopWithoutNewWritesTakesTwoRoundTrips checks that a healthy stop waits for no timer.
+func TestStopWithoutNewWritesTakesTwoRoundTrips(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
 		g, stop := startStop(t, config(net, 2))
 		mustAdd(t, g, "k", "v")
 		pass(5 * time.Second)
-		before := net.Stats().Frames
-		if took := mustStop(t, stop); took != 0 {
-			t.Errorf("stop took %v, want no time", took)
-		}
-		if sent := net.Stats().Frames - before; sent != 0 {
-			t.Errorf("stop sent %d frames, want none", sent)
+		if took := mustStop(t, stop); took > 4*time.Millisecond {
+			t.Errorf("stop took %v, want at most two round trips of 2ms", took)
 		}
 	})
 }
 
 // TestStopDoesNotWaitLongForPeers stops a node whose peers cannot confirm its last write. It must give up after a
-// bounded wait and log a warning.
+// bounded wait, log a warning and return an error.
 func TestStopDoesNotWaitLongForPeers(t *testing.T) {
 	for _, tt := range []struct{ shutdown, want time.Duration }{
 		{shutdown: 0, want: time.Second},
@@ -74,9 +71,9 @@ func TestStopDoesNotWaitLongForPeers(t *testing.T) {
 			pass(5 * time.Second)
 			net.Partition([]transport.Addr{cfg.Transport.Addr()})
 			mustAdd(t, g, "k", "v")
-			if took := mustStop(t, stop); took != tt.want {
-				t.Errorf("with Timers.Shutdown %v, stop took %v, want %v", tt.shutdown, took,
-					tt.want)
+			began := time.Now()
+			if err, took := stop(), time.Since(began); took != tt.want || !errors.Is(err, gossip.ErrTooFewPeers) {
+				t.Errorf("with Timers.Shutdown %v, stop = %v after %v, want ErrTooFewPeers after %v", tt.shutdown, err, took, tt.want)
 			}
 			got := log.Records("node is stopping before its peers confirmed its last writes", slog.LevelWarn)
 			if len(got) != 1 {

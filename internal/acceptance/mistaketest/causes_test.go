@@ -9,6 +9,7 @@ import (
 	"net"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -75,6 +76,31 @@ func TestWaitsSayThatTheNodeWasNotStarted(t *testing.T) {
 }
 
 func errorOf[T any](_ T, err error) error { return err }
+
+// A mock ends the goroutine of a call that it does not expect. That must never be the goroutine that has called Start.
+func TestStartOutlivesAClockThatExits(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var isSetUp atomic.Bool
+		cfg := startConfig(net, "a")
+		cfg.Setup = func(*grapevine.Node) error {
+			isSetUp.Store(true)
+			return nil
+		}
+		cfg.Clock = clock.From(time.Now, func(d time.Duration, f func()) *time.Timer {
+			if isSetUp.Load() {
+				runtime.Goexit()
+			}
+			return time.AfterFunc(d, f)
+		})
+		err := errors.New("the goroutine has ended")
+		var wg sync.WaitGroup
+		wg.Go(func() { _, err = grapevine.Start(within(t, 5*time.Second), cfg) })
+		wg.Wait()
+		if want := "Config.Clock must not call runtime.Goexit"; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("Start = %v, want an error that contains %q", err, want)
+		}
+	})
+}
 
 // TestFailedStartEndsWhatSetupCreated lets Setup create everything that has goroutines, and then fail in each way.
 func TestFailedStartEndsWhatSetupCreated(t *testing.T) {

@@ -41,26 +41,19 @@ func storeKey(s *gossiptest.Sim, c *gossiptest.Cluster[stoppingPod], i int) {
 	}
 }
 
-// TestStoredWriteOfNodeThatIsCutOff stops a node whose store has the only copy of a write. A deploy discards that store after
-// Shutdown has returned nil, so Shutdown must report the write. The other methods need not, and a restart must deliver it.
+// TestStoredWriteOfNodeThatIsCutOff stops a node whose store has the only copy of a write. A deploy may discard that store
+// after a stop has returned nil, so every method must report the write. A restart must deliver it.
 func TestStoredWriteOfNodeThatIsCutOff(t *testing.T) {
-	for name, tt := range map[string]struct {
-		stop stopMethod
-		want error
-	}{
-		"Shutdown": {(*grapevine.Node).Shutdown, gossip.ErrTooFewPeers},
-		"Stop":     {(*grapevine.Node).Stop, nil},
-		"Close":    {closeNode, nil},
-	} {
+	for name, stop := range map[string]stopMethod{"Shutdown": (*grapevine.Node).Shutdown, "Stop": (*grapevine.Node).Stop, "Close": closeNode} {
 		t.Run(name, func(t *testing.T) {
 			for _, cutFor := range []time.Duration{time.Second, time.Minute} { // before and after the others count as failed
 				gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-					c := startStoppingPods(s, tt.stop)
+					c := startStoppingPods(s, stop)
 					c.Partition(0)
 					s.RunFor(cutFor)
 					storeKey(s, c, 0)
-					if err := c.Stop(0); !errors.Is(err, tt.want) {
-						s.Errorf("after a cut of %v, %s = %v, want %v", cutFor, name, err, tt.want)
+					if err := c.Stop(0); !errors.Is(err, gossip.ErrTooFewPeers) {
+						s.Errorf("after a cut of %v, %s = %v, want ErrTooFewPeers", cutFor, name, err)
 					}
 
 					c.Heal()

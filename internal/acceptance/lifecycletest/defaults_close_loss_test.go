@@ -1,0 +1,192 @@
+package lifecycletest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// beginRestart starts the node "b" from disk with the seed "a", and returns as soon as it has a link, before it is ready.
+func (s *site) beginRestart(disk storage.Store) (g *gossip.Gossip, stop func() error) {
+	s.Helper()
+	s.network.SetLatency(20 * time.Millisecond)
+	g = nodetest.New(s.T, gossip.Config{
+		ClusterID: "shop", Name: "b", Transport: s.network.Listen("b"), Store: disk, KeepInfos: []string{""},
+		Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "a"))},
+	})
+	stop = g.Start(context.Background())
+	s.Cleanup(func() { stop() })
+	for range 1000 {
+		if len(g.Status().Links) > 0 {
+			break
+		}
+		time.Sleep(time.Millisecond)
+	}
+	if len(g.Status().Links) == 0 || g.CheckReady() == nil {
+		s.Fatalf("the node has the links %v, and CheckReady = %v; want a link and an error", g.Status().Links, g.CheckReady())
+	}
+	return g, stop
+}
+
+func countOrders(n *grapevine.Node) (total int) {
+	for range n.Infos("order:") {
+		total++
+	}
+	return total
+}
+
+// Only the store of b has the orders. An operator who gets nil may delete that store.
+func TestStopBeforeReadinessHandsOverOrReports(t *testing.T) {
+	for _, tt := range []struct {
+		orders int
+		want   error
+	}{{1, nil}, {200, nil}, {1000, gossip.ErrTooFewPeers}} {
+		for _, how := range []string{"Shutdown", "Run"} {
+			t.Run(fmt.Sprint(how, " ", tt.orders), func(t *testing.T) {
+				onSite(t, func(s *site) {
+					disk := new(storage.Memory)
+					b := s.start("b", grapevine.Config{Store: disk})
+					for i := range tt.orders {
+						s.put(b, fmt.Sprint("order:", i))
+					}
+					s.must(b.Close())
+					a := s.plain("a")
+
+					g, stop := s.beginRestart(disk)
+					if how == "Shutdown" {
+						stop = func() error { return g.Shutdown(s.Context()) }
+					}
+					err := stop()
+					if got := countOrders(a); !errors.Is(err, tt.want) || (got == tt.orders) != (err == nil) {
+						s.Fatalf("%s = %v, and %d of %d orders have arrived; want %v", how, err, got, tt.orders, tt.want)
+					}
+					if err != nil {
+						s.wantText(err, "start a node from that store again")
+						s.start("b", grapevine.Config{Store: disk}, "a")
+						time.Sleep(time.Second)
+						if got := countOrders(a); got != tt.orders {
+							s.Errorf("after another start, %d of %d orders have arrived", got, tt.orders)
+						}
+					}
+				})
+			})
+		}
+	}
+}
+
+// A node that hands over its store before it has caught up must not bring back what the cluster has deleted.
+func TestStopBeforeReadinessRevivesNothing(t *testing.T) {
+	onSite(t, func(s *site) {
+		disk := new(storage.Memory)
+		a := s.plain("a")
+		b := s.start("b", grapevine.Config{Store: disk}, "a")
+		s.put(b, "order:1")
+		s.must(b.Close())
+		s.must(a.Delete(s.Context(), "order:1", nil))
+		time.Sleep(time.Minute)
+
+		g, _ := s.beginRestart(disk)
+		s.must(g.Shutdown(s.Context()))
+		if got := countOrders(a); got != 0 {
+			s.Errorf("%d deleted orders are back, want 0", got)
+		}
+	})
+}
+
+// On a busy machine, a node that has left keeps its port for a while, and closes every connection that it accepts.
+func TestLastNodeOutlastsAPeerThatIsExiting(t *testing.T) {
+	onSite(t, func(s *site) {
+		base := s.network.Listen("first")
+		first, err := grapevine.Start(s.Context(), grapevine.Config{
+			Cluster: "shop", Logger: slog.New(slog.DiscardHandler), Transport: &gossipfake.Transport{Base: base, CloseFunc: func() error {
+				time.Sleep(300 * time.Millisecond)
+				return base.Close()
+			}},
+		})
+		s.must(err)
+		last := s.plain("last", "first")
+		s.put(last, "flag:pay")
+
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() { first.Close() })
+		time.Sleep(20 * time.Millisecond)
+		s.must(last.Close())
+	})
+}
+
+// A loss is returned once by the call that stops the node. Leave does not stop it, and its result is often ignored.
+func TestCloseRepeatsOnlyTheLossOfLeave(t *testing.T) {
+	for name, tt := range map[string]struct {
+		call func(context.Context, *grapevine.Node) error
+		want error
+	}{
+		"Shutdown": {func(ctx context.Context, n *grapevine.Node) error { return n.Shutdown(ctx) }, nil},
+		"Stop":     {func(ctx context.Context, n *grapevine.Node) error { return n.Stop(ctx) }, nil},
+		"Leave": {func(ctx context.Context, n *grapevine.Node) error {
+			_, err := n.Leave(ctx)
+			return err
+		}, gossip.ErrTooFewPeers},
+	} {
+		onSite(t, func(s *site) {
+			s.plain("a")
+			b := s.plain("b", "a")
+			s.isolate("b")
+			s.put(b, "flag:pay")
+			if err := tt.call(s.Context(), b); !errors.Is(err, gossip.ErrTooFewPeers) {
+				s.Errorf("%s = %v, want ErrTooFewPeers", name, err)
+			}
+			if err := b.Close(); !errors.Is(err, tt.want) {
+				s.Errorf("Close after %s = %v, want %v", name, err, tt.want)
+			}
+		})
+	}
+}
+
+// A handover takes a step for each dial, so a step must not decode the descriptors of all members.
+func TestCloseWithUnreachablePeersIsCheap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts 100 nodes")
+	}
+	onSite(t, func(s *site) {
+		last := s.plain("last")
+		var others []*grapevine.Node
+		for i := range 99 {
+			others = append(others, s.plain(fmt.Sprint("n", i), "last"))
+		}
+		s.put(last, "flag:pay")
+		time.Sleep(10 * time.Second)
+
+		// The others end behind a partition, so that only the work of one node is counted.
+		s.isolate("last")
+		for i := range others {
+			s.network.Crash(transport.MakeAddr("mem", fmt.Sprint("n", i)))
+		}
+		var wg sync.WaitGroup
+		for _, n := range others {
+			wg.Go(func() { n.Close() })
+		}
+		wg.Wait()
+
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		err := last.Close()
+		runtime.ReadMemStats(&after)
+		if got := after.Mallocs - before.Mallocs; got > 150_000 || !errors.Is(err, gossip.ErrTooFewPeers) {
+			s.Errorf("Close = %v after %d allocations, want ErrTooFewPeers after at most 150,000", err, got)
+		}
+	})
+}

@@ -1,0 +1,316 @@
+package livestest
+
+// This file checks that every way to stop reports the same losses, and when it raises a false alarm.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// A stopCall is one of the calls that end a node.
+type stopCall struct {
+	name   string
+	isBare bool // it applies to a node from gossip.New
+	call   func(context.Context, *pod) error
+}
+
+var stopCalls = []stopCall{
+	{"Node.Shutdown", false, func(ctx context.Context, p *pod) error { return p.Shutdown(ctx) }},
+	{"Node.Stop", false, func(ctx context.Context, p *pod) error { return p.Stop(ctx) }},
+	{"Node.Close", false, func(_ context.Context, p *pod) error { return p.Close() }},
+	{"Node.Run", false, func(ctx context.Context, p *pod) error {
+		ctx, cancel := context.WithCancel(ctx)
+		cancel()
+		return p.Run(ctx)
+	}},
+	{"Gossip.Shutdown", true, func(ctx context.Context, p *pod) error { return p.Gossip.Shutdown(ctx) }},
+	{"Gossip.Stop", true, func(ctx context.Context, p *pod) error { return p.Gossip.Stop(ctx) }},
+	{"Gossip.Leave", true, func(ctx context.Context, p *pod) error {
+		_, err := p.Leave(ctx)
+		return err
+	}},
+	{"Gossip.Run", true, func(_ context.Context, p *pod) error { return p.stopRun() }},
+}
+
+// stop ends the process, and returns the result of the call.
+func (c stopCall) stop(p *pod) error {
+	defer p.interrupt()
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	return c.call(ctx, p)
+}
+
+// A stopTable runs each of its lives for every stopCall, with and without disks. Under -short, a life runs for only some of those
+// variants, and the next life continues with the following ones.
+type stopTable struct {
+	t        *testing.T
+	perLife  int // the number of variants under -short
+	previous int // the last variant that has run
+}
+
+func (s *stopTable) live(kind seeding, name string, body func(*fleet, stopCall)) {
+	s.t.Helper()
+	variants := 2 * len(stopCalls)
+	runs := variants
+	if testing.Short() {
+		runs = s.perLife
+	}
+	for range runs {
+		s.previous = (s.previous + 3) % variants // 3 has no factor in common with the number of variants
+		c, hasDisks := stopCalls[s.previous/2], s.previous%2 == 0
+		live(s.t, kind, fmt.Sprintf("%s, %s, disks %t", name, c.name, hasDisks), func(f *fleet) {
+			if c.isBare {
+				f.change(bare)
+			}
+			if !hasDisks {
+				f.change(diskless)
+			}
+			body(f, c)
+		})
+	}
+}
+
+// These are the outcomes of a stop: no error, or a part of the text of an error that wraps ErrTooFewPeers.
+const (
+	noReport       = ""
+	mayBeGone      = "the other nodes are out of reach, or may simply be gone"
+	peersAreUnfit  = "have a failing store"
+	notRepublished = "start a node from that store again"
+)
+
+// wantStop ends the nodes together, and checks the outcome for each.
+func (f *fleet) wantStop(c stopCall, want string, nodes ...int) {
+	f.end(func(p *pod) {
+		switch err := c.stop(p); {
+		case want == noReport && err != nil:
+			f.t.Errorf("%s of %s = %v, want nil", c.name, p.name, err)
+		case want != noReport && (!errors.Is(err, gossip.ErrTooFewPeers) || !strings.Contains(err.Error(), want)):
+			f.t.Errorf("%s of %s = %v, want ErrTooFewPeers with %q", c.name, p.name, err, want)
+		}
+	}, nodes...)
+}
+
+const orderKey = "order:7"
+
+// TestOrdinaryStops ends all nodes of a healthy cluster, each just after a write.
+func TestOrdinaryStops(t *testing.T) {
+	table := stopTable{t: t, perLife: 2}
+	for _, kind := range []seeding{service, names, fixed, first, loopback} {
+		for _, order := range []struct {
+			name   string
+			groups [][]int
+		}{
+			{"in order", [][]int{{0}, {1}, {2}}},
+			{"reversed", [][]int{{2}, {1}, {0}}},
+			{"together", [][]int{{0, 1, 2}}},
+		} {
+			table.live(kind, order.name, func(f *fleet, c stopCall) {
+				f.found()
+				for _, group := range order.groups {
+					// The silent address of a first node may have a new process that is ready and empty. A node from gossip.New
+					// does not say that it has no seeds, so it counts only as a seed that has left, and not if it has stopped.
+					want := noReport
+					if kind == first && order.name == "in order" && group[0] == 2 && c.name != "Gossip.Stop" && c.name != "Gossip.Run" {
+						want = mayBeGone
+					}
+					f.pods[group[0]].put(orderKey, "paid", nil)
+					f.wantStop(c, want, group...)
+					time.Sleep(10 * time.Second)
+				}
+			})
+		}
+	}
+}
+
+// TestSlowScaleToZero stops the last node long after its seeds have left DNS, when it has begun to dial their names.
+func TestSlowScaleToZero(t *testing.T) {
+	table := stopTable{t: t, perLife: 1}
+	for _, kind := range []seeding{service, names} {
+		table.live(kind, "ten minutes apart", func(f *fleet, c stopCall) {
+			f.found()
+			f.stop(2, 1)
+			time.Sleep(10 * time.Minute)
+			f.pods[0].put(orderKey, "paid", nil)
+			f.wantStop(c, noReport, 0)
+		})
+	}
+}
+
+// TestStopsAfterACrash ends the only survivor. If it has written since the crash, its view is that of a life in TestLosses.
+func TestStopsAfterACrash(t *testing.T) {
+	table := stopTable{t: t, perLife: 1}
+	for _, kind := range []seeding{service, names, fixed} {
+		table.live(kind, "idle", func(f *fleet, c stopCall) {
+			f.found()
+			f.crash(1, 2)
+			time.Sleep(2 * time.Minute)
+			f.wantStop(c, noReport, 0)
+		})
+		table.live(kind, "writes", func(f *fleet, c stopCall) {
+			f.found()
+			f.crash(1, 2)
+			time.Sleep(2 * time.Minute)
+			f.pods[0].put(orderKey, "paid", nil)
+			f.wantStop(c, mayBeGone, 0)
+		})
+	}
+}
+
+// TestLosses ends node 0 while the ready node 1 lacks one of its writes.
+func TestLosses(t *testing.T) {
+	wantLoss := func(f *fleet, c stopCall, key, want string) {
+		f.wantStop(c, want, 0)
+		time.Sleep(10 * time.Second)
+		if other := f.pods[1]; !other.isReady() || other.get(key) != "" {
+			f.t.Errorf("node 1 has %q, and CheckReady = %v; want it ready without the write", other.get(key), other.whyNotReady())
+		}
+	}
+	lose := func(f *fleet, c stopCall, want string) {
+		f.pods[0].put(orderKey, "paid", nil)
+		wantLoss(f, c, orderKey, want)
+	}
+
+	table := stopTable{t: t, perLife: 2 * len(stopCalls)}
+	table.live(fixed, "cut off just now", func(f *fleet, c stopCall) {
+		f.found()
+		f.pods[0].cut()
+		lose(f, c, mayBeGone)
+	})
+	table.perLife = 2
+	table.live(service, "cut off for two minutes", func(f *fleet, c stopCall) {
+		f.found()
+		f.pods[0].cut()
+		time.Sleep(2 * time.Minute)
+		lose(f, c, mayBeGone)
+	})
+	table.live(service, "cut off, and DNS omits the others", func(f *fleet, c stopCall) {
+		f.found()
+		f.pods[0].cut()
+		f.pods[1].noteGone()
+		f.pods[2].noteGone()
+		time.Sleep(2 * time.Minute)
+		lose(f, c, mayBeGone)
+	})
+	table.live(fixed, "a stopped sidecar refuses every dial", func(f *fleet, c stopCall) {
+		f.found()
+		f.pods[0].cut()
+		f.pods[0].isRejected.Store(true)
+		f.pods[0].isCutOff.Store(false)
+		time.Sleep(2 * time.Minute)
+		lose(f, c, mayBeGone)
+	})
+	table.live(first, "restarts cut off", func(f *fleet, c stopCall) {
+		f.found()
+		f.stop(0)
+		f.specs[0].isCutOff = true
+		f.ordered(0)
+		want := mayBeGone
+		if f.specs[0].disk == nil {
+			want = noReport // with neither seeds nor a disk, the node cannot know of its cluster
+		}
+		lose(f, c, want)
+	})
+	restartAlone := func(f *fleet) {
+		f.specs[1].isBare, f.specs[1].isCutOff = false, true
+		bootstrapped(&f.specs[1])
+		f.ordered(1)
+		time.Sleep(20 * time.Second)
+	}
+	table.live(fixed, "the others have left, and one is back, bootstrapped and cut off", func(f *fleet, c stopCall) {
+		f.found()
+		f.stop(2, 1)
+		restartAlone(f)
+		lose(f, c, mayBeGone)
+	})
+	table.live(names, "the others have left, and one is back in DNS, bootstrapped and cut off", func(f *fleet, c stopCall) {
+		f.found()
+		f.stop(2, 1)
+		restartAlone(f)
+		lose(f, c, mayBeGone)
+	})
+	table.live(fixed, "the others had the write and have crashed, and one is back, empty and cut off", func(f *fleet, c stopCall) {
+		f.found()
+		f.crash(1, 2)
+		diskless(&f.specs[1])
+		restartAlone(f)
+		time.Sleep(time.Minute)
+		wantLoss(f, c, token, mayBeGone)
+	})
+}
+
+// TestPeerWithAFullDiskIsNoSuccessor stops node 0 while no write to the disk of node 1 succeeds.
+func TestPeerWithAFullDiskIsNoSuccessor(t *testing.T) {
+	table := stopTable{t: t, perLife: 1}
+	for _, tt := range []struct {
+		name                string
+		isKnown, isRepaired bool // node 1 has noticed the fault before the stop; the fault has ended
+		hasThird            bool
+		want                string
+	}{
+		{name: "full for a minute", isKnown: true, want: peersAreUnfit},
+		{name: "full just now", want: peersAreUnfit},
+		{name: "a third node stays", isKnown: true, hasThird: true, want: noReport},
+		{name: "repaired", isKnown: true, isRepaired: true, want: noReport},
+	} {
+		table.live(fixed, tt.name, func(f *fleet, c stopCall) {
+			var isFull atomic.Bool
+			disk := new(storage.Memory)
+			f.specs[1].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+				if isFull.Load() {
+					return syscall.ENOSPC
+				}
+				return disk.Put(ctx, key, value)
+			}}
+			f.found()
+			if !tt.hasThird {
+				f.stop(2)
+			}
+			isFull.Store(true)
+			if tt.isKnown {
+				f.pods[0].put("order:6", "paid", nil)
+				time.Sleep(time.Minute)
+			}
+			if tt.isRepaired {
+				isFull.Store(false)
+				time.Sleep(time.Minute)
+			}
+			f.pods[0].put(orderKey, "paid", nil)
+			f.wantStop(c, tt.want, 0)
+			if got := f.pods[1].get(orderKey); got != "paid" {
+				f.t.Errorf("node 1 has %q in memory, want paid", got)
+			}
+		})
+	}
+}
+
+// TestStopsDoNotWaitForDisks replaces a node ten times, while every write to a disk takes longer than a stop may.
+func TestStopsDoNotWaitForDisks(t *testing.T) {
+	table := stopTable{t: t, perLife: 1}
+	table.live(fixed, "slow disks", func(f *fleet, c stopCall) {
+		disk := new(storage.Memory)
+		f.specs[1].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+			time.Sleep(600 * time.Millisecond)
+			return disk.Put(ctx, key, value)
+		}}
+		f.found()
+		f.stop(2)
+		for i := range 10 {
+			f.pods[0].put(orderKey, fmt.Sprint(i), nil)
+			began := time.Now()
+			if err, took := c.stop(f.pods[0]), time.Since(began); err != nil || took > 20*latency {
+				f.t.Errorf("stop %d = %v after %v of virtual time, want nil within %v", i, err, took, 20*latency)
+			}
+			f.ordered(0)
+		}
+	})
+}
