@@ -190,3 +190,27 @@ func TestCloseWithUnreachablePeersIsCheap(t *testing.T) {
 		}
 	})
 }
+
+// A node that has no seeds and has never had a peer is its whole cluster, even before it is ready.
+func TestLoneNodeStopsQuietlyAtAnyTime(t *testing.T) {
+	onSite(t, func(s *site) {
+		memory := new(storage.Memory)
+		disk := &gossipfake.Store{Base: memory, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+			time.Sleep(10 * time.Millisecond)
+			return memory.Get(ctx, key)
+		}}
+		for i := range 20 {
+			g := nodetest.New(s.T, gossip.Config{
+				ClusterID: "shop", Name: "a", Transport: s.network.Listen("a"), Store: disk, KeepInfos: []string{""},
+			})
+			stop := g.Start(context.Background())
+			if i%2 == 0 {
+				s.must(g.Put(s.Context(), fmt.Sprint("order:", i), nil, nil))
+			}
+			time.Sleep(time.Duration(i/2) * 5 * time.Millisecond)
+			if err := stop(); err != nil {
+				s.Errorf("stop %d = %v, want nil", i, err)
+			}
+		}
+	})
+}

@@ -49,8 +49,8 @@ func TestStopWithoutNewWritesTakesTwoRoundTrips(t *testing.T) {
 		g, stop := startStop(t, config(net, 2))
 		mustAdd(t, g, "k", "v")
 		pass(5 * time.Second)
-		if took := mustStop(t, stop); took > 4*time.Millisecond {
-			t.Errorf("stop took %v, want at most two round trips of 2ms", took)
+		if took := mustStop(t, stop); took > 6*time.Millisecond {
+			t.Errorf("stop took %v, want at most two round trips of 2ms, and 2ms for the pacing of frames", took)
 		}
 	})
 }

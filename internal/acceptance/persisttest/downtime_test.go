@@ -234,7 +234,7 @@ func TestShortStopsDoNotAddUp(t *testing.T) {
 		pass(5 * time.Minute)
 		net.Partition([]transport.Addr{cfg.Transport.Addr()})
 		mustAdd(t, g, "kept:last", "v")
-		mustStop(t, stop)
+		nodetest.StopUnconfirmed(t, stop)
 		pass(3 * time.Hour)
 		net.Heal()
 		start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))

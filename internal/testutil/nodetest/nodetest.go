@@ -8,6 +8,7 @@ package nodetest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -107,12 +108,13 @@ func New(t T, cfg gossip.Config) *gossip.Gossip {
 	return g
 }
 
-// Start runs a node until the test ends, and fails the test if Run returns an error.
+// Start runs a node until the test ends, and fails the test if Run returns an error. As in gossiptest, the writes that are
+// lost when the test ends do not matter.
 func Start(t testing.TB, cfg gossip.Config) *gossip.Gossip {
 	t.Helper()
 	g, stop := StartStop(t, cfg)
 	t.Cleanup(func() {
-		if err := stop(); err != nil {
+		if err := stop(); err != nil && !errors.Is(err, hook.ErrLoss) {
 			t.Errorf("Run of node %d: %v", cfg.NodeID, err)
 		}
 	})
@@ -136,6 +138,14 @@ func MustStop(t testing.TB, stop func() error) time.Duration {
 		t.Errorf("stop = %v, want nil", err)
 	}
 	return time.Since(begin)
+}
+
+// StopUnconfirmed calls stop, and fails the test unless it reports writes that no member has confirmed.
+func StopUnconfirmed(t testing.TB, stop func() error) {
+	t.Helper()
+	if err := stop(); !errors.Is(err, gossip.ErrTooFewPeers) {
+		t.Errorf("stop = %v, want ErrTooFewPeers", err)
+	}
 }
 
 // NewCluster starts n simulated nodes. If configure is not nil, it edits the configuration of each node at each start.
