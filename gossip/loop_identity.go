@@ -30,6 +30,7 @@ type identity struct {
 	step        func(core.Input)
 	state       *statusDraft
 	incarnation *persist.Incarnation
+	peers       *persist.Peers
 
 	instance   uint64 // a hash that distinguishes this process from others with the same ID
 	descriptor string // the encoded descriptor that the node last published
@@ -74,12 +75,16 @@ func (i *identity) mayRename() bool {
 // handleDuplicate is called when this node has to give up its ID, because the process at the address winner uses
 // the same ID. Without KeepNodeID, the node stops. With KeepNodeID, a node that has only just joined switches to a
 // new ID and keeps running, while a node that joined earlier persists a new ID for its next start and then stops.
+// A copy that was made for another deployment stops and keeps the ID, so that it cannot settle in the original cluster.
 // The result is the error with which the node must stop, or nil.
 func (i *identity) handleDuplicate(winner wire.Addr) (fatal error) {
 	id := i.newID()
 	err := i.duplicateError(winner)
 
 	switch {
+	case i.peers.IsStray():
+		return fmt.Errorf("%w; the seeds have changed, so the store is probably a copy that has led this node to the original cluster; "+
+			"delete gossip.peers from the copy", err)
 	case !i.cfg.KeepNodeID:
 		return err
 	case !i.mayRename():

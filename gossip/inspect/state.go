@@ -56,6 +56,7 @@ type state struct {
 	cutOff            []string  // its second result
 	pauses            hook.Pauses
 	dropsLargePackets bool
+	hasGivenUp        bool // see hook.Node.HasGivenUp
 }
 
 type node struct {
@@ -165,6 +166,7 @@ func (h *handler) state(nodes []*gossip.Gossip) state {
 	}
 	s.Usage, s.reported = h.usage(status), h.reportedProblems()
 	s.pauses, s.dropsLargePackets = hook.Of(h.g).Pauses(), hook.Of(h.g).DropsLargePackets()
+	s.hasGivenUp = hook.Of(h.g).HasGivenUp()
 	s.Node.Paused = s.pauses.IsRecovering
 	s.retention, s.withdrawalRetention, s.busyPrefix = status.Retention, status.WithdrawalRetention, h.private(status.BusyPrefix)
 	if id := status.Lag.Peer; id != 0 {

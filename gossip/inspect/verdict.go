@@ -79,6 +79,9 @@ func assess(s *state) verdict {
 			v.Details = append(v.Details, fmt.Sprintf("It is still trying to connect. Cause: %s: %s",
 				s.Attempts[0].Target, s.Attempts[0].Why))
 		}
+	case s.hasGivenUp:
+		say(levelError, "This node may be stale: the cluster has restarted without some of its members.",
+			"Their stores may hold later writes. Start them or, if they are gone for good, bootstrap this node.")
 	// The sentinel also expires if the node that publishes it has crashed. The failed members below then say what is known.
 	case s.Node.Partitioned && s.partitions == 0 && m.Failed+m.Suspect == 0:
 		say(levelError, "The cluster is partitioned, or is recovering from a partition.", noSentinel)
@@ -168,7 +171,7 @@ func assess(s *state) verdict {
 			fmt.Sprintf("%s: %s.", plural(m.Suspect, "member may have failed", "members may have failed"),
 				m.names(suspect)), detail)
 	}
-	if s.Node.Partitioned && linked > 0 && s.partitions <= 1 && !s.Node.Paused && !slices.Contains(v.Details, noSentinel) {
+	if s.Node.Partitioned && !s.hasGivenUp && linked > 0 && s.partitions <= 1 && !s.Node.Paused && !slices.Contains(v.Details, noSentinel) {
 		say(levelWarning, "The sentinel has expired.", noSentinel)
 	}
 	for _, a := range s.Unreachable[:min(len(s.Unreachable), 3)] {

@@ -43,7 +43,9 @@ groups:
           summary: "{{ $labels.instance }} is partitioned from its cluster"
           description: >-
             If the node logs "no link to any peer", that message gives the cause for each address: fix the
-            network, certificates or resolvers accordingly. Otherwise, the nodes with KeepSentinel are down
+            network, certificates or resolvers accordingly. If a node has logged "members of its previous run
+            have not answered", start those members or, if they are gone for good, bootstrap that node.
+            Otherwise, the nodes with KeepSentinel are down
             or unreachable: restart them, or restore connectivity to them.
 
       - alert: GrapevineDown

@@ -269,7 +269,7 @@ func gauges(s gossip.Status) []single[float64] {
 		{"ready", "1 if the node is running, has persisted its incarnation, is not partitioned and has not left, else 0.",
 			truth(s.Ready)},
 		{"partitioned", "1 if the node has no links although its resolvers list other nodes, " +
-			"or if the sentinel has expired, else 0.", truth(s.Partitioned)},
+			"if it has restarted and given up waiting for former members, or if the sentinel has expired, else 0.", truth(s.Partitioned)},
 		{"address_unreachable", "1 if the node's peers cannot dial it at its advertised address, else 0.",
 			truth(s.AddressError != nil)},
 		{"caught_up", "1 if the node is running and has the entries that the cluster had when it joined, else 0.",

@@ -24,6 +24,14 @@ func ordinary(t *testing.T, kind seeding, name string, limit time.Duration, body
 	})
 }
 
+// sample returns all values, or the first n under -short.
+func sample[T any](n int, values ...T) []T {
+	if testing.Short() {
+		return values[:n]
+	}
+	return values
+}
+
 // powerLoss founds the cluster, and crashes all of its nodes.
 func (f *fleet) powerLoss() {
 	f.found()
@@ -31,7 +39,7 @@ func (f *fleet) powerLoss() {
 }
 
 func TestOrdinaryLives(t *testing.T) {
-	for _, kind := range []seeding{service, names, fixed, first, loopback} {
+	for _, kind := range sample(2, first, loopback, service, names, fixed) {
 		absent := waited
 		if kind == loopback { // a refusal on the node's own machine ends the wait
 			absent = searched
@@ -62,7 +70,7 @@ func TestOrdinaryLives(t *testing.T) {
 			f.parallel(0, 1, 2)
 		})
 	}
-	for _, kind := range []seeding{service, fixed, first} {
+	for _, kind := range sample(1, service, fixed, first) {
 		ordinary(t, kind, "rolling restart", prompt, func(f *fleet) {
 			f.found()
 			for i := range 3 {

@@ -3,6 +3,7 @@ package livestest
 // This file starts and ends one process.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -25,13 +26,14 @@ import (
 type spec struct {
 	grapevine.Config
 	ip         string
-	disk       storage.Store // nil means none
-	rate       int           // bytes per second that the process receives on each link; 0 means unlimited
-	deadline   time.Duration // of the context of Start; 0 means none
-	isCutOff   bool          // its dials, and those to it, time out
-	isRejected bool          // a firewall or a sidecar refuses its dials, and those to it
-	isOnBroker bool          // its links pass through a message broker
-	isBare     bool          // it calls gossip.New instead of grapevine.Start
+	disk       storage.Store   // nil means none
+	rate       int             // bytes per second that the process receives on each link; 0 means unlimited
+	deadline   time.Duration   // of the context of Start; 0 means none
+	ctx        context.Context // the parent of that context; nil means the background
+	isCutOff   bool            // its dials, and those to it, time out
+	isRejected bool            // a firewall or a sidecar refuses its dials, and those to it
+	isOnBroker bool            // its links pass through a message broker
+	isBare     bool            // it calls gossip.New instead of grapevine.Start
 }
 
 // A pod is one process with one node.
@@ -65,11 +67,11 @@ func (s *site) launch(sp spec) *pod {
 	p := &pod{site: s, name: sp.Name, ip: sp.ip, rate: sp.rate, began: time.Now(), returned: make(chan struct{})}
 	p.isCutOff.Store(sp.isCutOff)
 	p.isRejected.Store(sp.isRejected)
-	var ctx context.Context
+	ctx := cmp.Or(sp.ctx, context.Background())
 	if sp.deadline > 0 {
-		ctx, p.cancel = context.WithTimeout(context.Background(), sp.deadline)
+		ctx, p.cancel = context.WithTimeout(ctx, sp.deadline)
 	} else {
-		ctx, p.cancel = context.WithCancel(context.Background())
+		ctx, p.cancel = context.WithCancel(ctx)
 	}
 
 	cfg := sp.Config

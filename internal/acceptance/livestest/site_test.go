@@ -59,10 +59,12 @@ func onSite(t *testing.T, body func(s *site)) {
 		})
 		defer func() {
 			for _, p := range s.pods {
-				p.kill()
-				if t.Failed() {
-					t.Logf("the warnings of %s at %s:\n%s", p.name, p.ip, &p.log)
+				if warnings := p.log.String(); t.Failed() && warnings != "" {
+					t.Logf("the warnings of %s at %s:\n%s", p.name, p.ip, warnings)
 				}
+			}
+			for _, p := range s.pods {
+				p.kill()
 			}
 			time.Sleep(time.Minute) // lets the lookups time out
 		}()
@@ -85,6 +87,13 @@ func (s *site) addMachine(ip string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.machines[ip] = nil
+}
+
+// forward makes the dials of an address reach a pod that has another one, as a tunnel does.
+func (s *site) forward(ip string, to *pod) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.machines[ip] = to
 }
 
 // addService makes a DNS name list the running pods, or only the ready ones.
@@ -128,6 +137,9 @@ func (p *pod) listen() transport.Transport {
 			case p.isRejected.Load() || peer != nil && peer.isRejected.Load():
 				time.Sleep(latency)
 				return nil, fmt.Errorf("dial %v: %w", to, syscall.ECONNREFUSED)
+			}
+			if peer != nil {
+				host = peer.ip // differs after site.forward
 			}
 			return p.track(base.Dial(ctx, transport.MakeAddr("mem", host)))
 		},

@@ -196,8 +196,8 @@ func TestStopWhenPersistingPeersFails(t *testing.T) {
 		g, stop := nodetest.Run(t, cfg)
 		pass(time.Second)
 		stop()
-		if got := g.Stats().StoreErrors; got != 1 || !strings.Contains(log.String(), "disk full") {
-			t.Errorf("%d store errors, want 1 and a log line:\n%s", got, &log)
+		if got := g.Stats().StoreErrors; got != 2 || !strings.Contains(log.String(), "disk full") {
+			t.Errorf("%d store errors, want 2 (at the first link and at the stop) and a log line:\n%s", got, &log)
 		}
 	})
 }

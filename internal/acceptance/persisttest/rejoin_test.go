@@ -179,12 +179,10 @@ func TestRestartWhileSeedIsDown(t *testing.T) {
 				dials := dialCounter(&cfg, "peer:1")
 				r.start(cfg)
 
-				joined, took := r.waitJoined()
-				if joined != tt.joins || r.hasEntry() != tt.joins {
-					t.Fatalf("joined = %v, has the entry = %v, want %v", joined, r.hasEntry(), tt.joins)
-				}
-				if joined && took > 3*time.Second {
-					t.Errorf("joined after %v, want 3s at most", took)
+				// Whether the node finds that it is alone before a distant peer has answered depends on the jitter of its dials.
+				pass(3 * time.Second)
+				if isReady := r.node.CheckReady() == nil; isReady != tt.joins || r.hasEntry() != tt.joins {
+					t.Fatalf("after 3s, ready = %v, has the entry = %v, want %v", isReady, r.hasEntry(), tt.joins)
 				}
 				if got := r.log.Count(copyWarning) > 0; got != tt.warns {
 					t.Errorf("warned = %v, want %v", got, tt.warns)

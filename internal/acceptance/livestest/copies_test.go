@@ -1,0 +1,97 @@
+package livestest
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+func (f *fleet) copyDisk(i int) storage.Store {
+	ctx, disk, copied := f.t.Context(), f.specs[i].disk, new(storage.Memory)
+	keys, err := disk.List(ctx, "")
+	f.must(err)
+	for _, key := range keys {
+		value, err := disk.Get(ctx, key)
+		f.must(err)
+		f.must(copied.Put(ctx, key, value))
+	}
+	return copied
+}
+
+// The wait for former members must not lead a copy to the original cluster.
+func TestCopiedStoreWithOtherSeeds(t *testing.T) {
+	live(t, hosts, "the seeds of the copy are down", func(f *fleet) {
+		f.found()
+		f.stop(0)
+		f.specs[0].ip, f.specs[0].Seeds = ip(50), []string{ip(51)}
+		f.ordered(0)
+		time.Sleep(2 * time.Minute)
+		if got := f.pods[1].Status().Links; len(f.pods[0].Status().Links) != 0 || len(got) != 1 {
+			f.t.Errorf("the copy has the links %v, want none", f.pods[0].Status().Links)
+		}
+	})
+}
+
+// Staging starts from a copy of a disk of production, with seeds that lead to no other node. Its stored peers lead it to
+// production, where it must not stay.
+func TestCopyOfRunningNodeStops(t *testing.T) {
+	for _, name := range []string{"", "web-1"} {
+		for _, seeds := range [][]string{{ip(50)}, nil} {
+			live(t, fixed, fmt.Sprintf("Name %q, seeds %v", name, seeds), func(f *fleet) {
+				f.specs[1].Name = name
+				f.found()
+				f.stop(1)
+				staging := spec{Name: name, Seeds: seeds, ip: ip(50), disk: f.copyDisk(1)}
+				f.ordered(1)
+				time.Sleep(time.Minute)
+
+				for range 2 { // its supervisor starts it again
+					p := f.launch(staging)
+					time.Sleep(10 * time.Second)
+					p.wait(patience)
+					err := p.err
+					if err == nil {
+						if err := p.Put(f.t.Context(), token, []byte("test"), nil); !errors.Is(err, gossip.ErrStopped) {
+							f.t.Errorf("Put on the copy = %v, want ErrStopped", err)
+						}
+						err = p.Close()
+					}
+					if !errors.Is(err, gossip.ErrDuplicateNodeID) || !strings.Contains(err.Error(), "delete gossip.peers") {
+						f.t.Errorf("the copy has ended with %v, want ErrDuplicateNodeID with advice", err)
+					}
+				}
+				time.Sleep(time.Minute)
+				for i, p := range f.pods {
+					if got := p.get(token); got != "valid" || !p.isReady() {
+						f.t.Errorf("node %d has the token %q, and CheckReady is %v, want production unharmed", i, got, p.whyNotReady())
+					}
+				}
+			})
+		}
+	}
+}
+
+// The first pod of this update looks like a copy: its seeds have changed, and list only itself. That is why such a node cannot
+// refuse to start.
+func TestRollingChangeOfSeeds(t *testing.T) {
+	ordinary(t, hosts, "the new name lists only the updated pods", prompt, func(f *fleet) {
+		f.found()
+		var updated []string
+		for i := range 3 {
+			f.stop(i)
+			if i == 0 {
+				f.revoke(1)
+			}
+			updated = append(updated, f.specs[i].ip)
+			f.dns.Set("new.test", updated...)
+			f.specs[i].Seeds = []string{"new.test"}
+			f.ordered(i)
+		}
+		f.wantRecovery(0, 1, 2)
+	})
+}
