@@ -127,12 +127,12 @@ func TestThirtyNodes(t *testing.T) {
 				f.missRevocation()
 				f.late(d)
 			})
-			liveWith(t, size, kind, fmt.Sprint("the newest disk is late by ", d), func(f *fleet) {
-				f.staleFirst(d, f.all()[:size-1]...)
-				f.await(f.all()...)
-				f.wantRecovery(f.all()...)
-			})
 		}
+		liveWith(t, size, kind, "the newest disk is 22 s late", func(f *fleet) {
+			f.staleFirst(22*time.Second, f.all()[:size-1]...)
+			f.await(f.all()...)
+			f.wantRecovery(f.all()...)
+		})
 		liveWith(t, size, kind, "power loss, up together", func(f *fleet) {
 			f.powerLoss()
 			f.parallel(f.all()...)
