@@ -191,7 +191,36 @@ func TestCloseWithUnreachablePeersIsCheap(t *testing.T) {
 	})
 }
 
-// A node that has no seeds and has never had a peer is its whole cluster, even before it is ready.
+// A node that stops as soon as it has read its store must still look for its cluster.
+func TestStopBeforeTheFirstLookUp(t *testing.T) {
+	for _, isCutOff := range []bool{false, true} {
+		onSite(t, func(s *site) {
+			disk := new(storage.Memory)
+			b := s.start("b", grapevine.Config{Store: disk})
+			s.put(b, "order:1")
+			s.must(b.Close())
+			a := s.plain("a")
+			want, wantErr := 1, error(nil)
+			if isCutOff {
+				s.isolate("b")
+				want, wantErr = 0, gossip.ErrTooFewPeers
+			}
+
+			g := nodetest.New(s.T, gossip.Config{
+				ClusterID: "shop", Name: "b", Transport: s.network.Listen("b"), Store: disk, KeepInfos: []string{""},
+				Resolvers: []resolver.Resolver{&gossipfake.Resolver{ResolveFunc: func(context.Context) ([]transport.Addr, error) {
+					time.Sleep(50 * time.Millisecond)
+					return []transport.Addr{transport.MakeAddr("mem", "a")}, nil
+				}}},
+			})
+			if err := g.Start(context.Background())(); !errors.Is(err, wantErr) || countOrders(a) != want {
+				s.Errorf("cut off %t: stop = %v, and %d orders have arrived; want %v and %d", isCutOff, err, countOrders(a), wantErr, want)
+			}
+		})
+	}
+}
+
+// A node whose seeds list only itself, and that has never had a peer, is its whole cluster even before it is ready.
 func TestLoneNodeStopsQuietlyAtAnyTime(t *testing.T) {
 	onSite(t, func(s *site) {
 		memory := new(storage.Memory)
@@ -202,6 +231,7 @@ func TestLoneNodeStopsQuietlyAtAnyTime(t *testing.T) {
 		for i := range 20 {
 			g := nodetest.New(s.T, gossip.Config{
 				ClusterID: "shop", Name: "a", Transport: s.network.Listen("a"), Store: disk, KeepInfos: []string{""},
+				Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "a"))},
 			})
 			stop := g.Start(context.Background())
 			if i%2 == 0 {

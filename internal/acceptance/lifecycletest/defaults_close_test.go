@@ -16,7 +16,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
-	"github.com/grapevine-go/grapevine/storage"
 )
 
 // The first node has no seeds, so it is ready and empty after a restart. The last holder of the entry must find it.

@@ -220,6 +220,18 @@ func TestLosses(t *testing.T) {
 		}
 		lose(f, c, want)
 	})
+	table.live(service, "restarts cut off, and DNS omits the others", func(f *fleet, c stopCall) {
+		f.specs[0].disk = new(storage.Memory)
+		f.found()
+		f.stop(0)
+		f.pods[1].noteGone()
+		f.pods[2].noteGone()
+		f.specs[0].isCutOff = true
+		bootstrapped(&f.specs[0])
+		f.ordered(0)
+		time.Sleep(10 * time.Minute) // the stored peers are no longer seeds
+		lose(f, c, mayBeGone)
+	})
 	restartAlone := func(f *fleet) {
 		f.specs[1].isBare, f.specs[1].isCutOff = false, true
 		bootstrapped(&f.specs[1])

@@ -122,7 +122,9 @@ func TestOverlapInCluster(t *testing.T) {
 				}
 				w.queue("kept:new")
 				tt.change(w)
-				mustStop(t, stop)
+				if err := stop(); err != nil && !errors.Is(err, gossip.ErrTooFewPeers) { // it may still be waiting for its former members
+					t.Errorf("stop = %v, want nil or ErrTooFewPeers", err)
+				}
 				pass(2 * time.Minute)
 				if n := w.g.Stats().StoreErrors; n != 0 {
 					t.Errorf("StoreErrors = %d, want 0:\n%s", n, w.log)

@@ -2,6 +2,7 @@ package persisttest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -95,8 +96,12 @@ func TestSuccessorWithBadStore(t *testing.T) {
 				onPod(s, c, 1, func(ctx context.Context, n *grapevine.Node) error { return n.Put(ctx, "issued", nil, nil) })
 
 				began := s.Now()
-				if err := c.Remove(1); err != nil {
-					s.Fatal(err)
+				var want error
+				if bad.Kind == fault.StoreError {
+					want = gossip.ErrTooFewPeers // a peer whose store fails is no successor
+				}
+				if err := c.Remove(1); !errors.Is(err, want) {
+					s.Fatalf("Remove = %v, want %v", err, want)
 				}
 				if took := s.Now() - began; took > 100*time.Millisecond {
 					s.Errorf("the stop took %v, want at most 100ms", took)
