@@ -146,7 +146,8 @@ func (c *cluster) stop() error {
 	var wg sync.WaitGroup
 	for i, n := range c.nodes {
 		wg.Go(func() {
-			if err := n.stop(); err != nil && !n.dead {
+			// The whole cluster ends, so it does not matter that a node cannot hand its writes to one that was killed.
+			if err := n.stop(); err != nil && !n.dead && !errors.Is(err, gossip.ErrTooFewPeers) {
 				errs[i] = fmt.Errorf("node %d: %w", n.id, err)
 			}
 		})

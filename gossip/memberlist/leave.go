@@ -114,7 +114,7 @@ func (b *bridge) stopNode() error {
 // serf abandons its own departure if Leave fails.
 func (b *bridge) logLoss(err error) {
 	if errors.Is(err, gossip.ErrTooFewPeers) && !b.hasLoggedLoss.Swap(true) {
-		b.log.warn("writes may be lost: %v", err)
+		b.log.warn("the handover has failed: %v", err)
 	}
 }
 

@@ -173,6 +173,9 @@ func (m *Memberlist) UpdateNode(timeout time.Duration) error {
 // timeout for that. A bridge also sends the broadcasts that are still queued, and uses up to two seconds of the timeout to
 // let them arrive first and to hand over its writes. The member keeps running until Shutdown, but its Grapevine node can
 // no longer write. As in memberlist, Leave must not be called after Shutdown.
+//
+// If no member has confirmed the node's writes, Leave logs a warning with gossip.ErrTooFewPeers instead of returning that
+// error, because serf would abandon its departure. Shutdown does the same.
 func (m *Memberlist) Leave(timeout time.Duration) error {
 	if m.bridge == nil {
 		return m.list.Leave(timeout)

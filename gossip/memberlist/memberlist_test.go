@@ -204,6 +204,36 @@ func TestShutdownIsNotHeldUp(t *testing.T) {
 	})
 }
 
+// serf cannot take an error from Leave, so the log must say that writes may be lost.
+func TestLostWritesAreLogged(t *testing.T) {
+	for _, tt := range []struct {
+		leaves, isCutOff bool
+		want             int
+	}{{true, true, 1}, {false, true, 1}, {true, false, 0}} {
+		simulate(t, 1, func(s *gossiptest.Sim) {
+			c := formCluster(s, "bb", allowsPlaintext)
+			m := c.App(0)
+			if tt.isCutOff {
+				c.Partition(0)
+			}
+			if err := m.list.Grapevine().Put(s.Context(), "order:7", nil, nil); err != nil {
+				s.Fatal(err)
+			}
+			if tt.leaves {
+				if err := m.list.Leave(time.Minute); err != nil {
+					s.Errorf("%+v: Leave = %v, want nil", tt, err)
+				}
+			}
+			if err := m.list.Shutdown(); err != nil {
+				s.Errorf("%+v: Shutdown = %v, want nil", tt, err)
+			}
+			if got := strings.Count(m.logged(), "grapevine: the handover has failed: "); got != tt.want {
+				s.Errorf("%+v: the loss is logged %d times, want %d:\n%s", tt, got, tt.want, m.logged())
+			}
+		})
+	}
+}
+
 func TestGauge(t *testing.T) {
 	sink, armonSink := metrics.NewInmemSink(time.Hour, time.Hour), armon.NewInmemSink(time.Hour, time.Hour)
 	install := func(sink metrics.MetricSink, armonSink armon.MetricSink) {
