@@ -12,6 +12,7 @@ import (
 func TestCreateDoesNotWaitForFormerMembers(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		c := formCluster(s, "bb", func(m *member) {
+			m.conf.SecretKey = []byte("0123456789abcdef") // a bridge with a store needs a key
 			m.opts.Configure = func(cfg *grapevine.Config) { cfg.Store = m.host.Store() }
 			began := s.Now()
 			m.created = func() {

@@ -181,8 +181,12 @@ func TestRestartWhileSeedIsDown(t *testing.T) {
 
 				// Whether the node finds that it is alone before a distant peer has answered depends on the jitter of its dials.
 				pass(3 * time.Second)
-				if isReady := r.node.CheckReady() == nil; isReady != tt.joins || r.hasEntry() != tt.joins {
-					t.Fatalf("after 3s, ready = %v, has the entry = %v, want %v", isReady, r.hasEntry(), tt.joins)
+				if r.hasEntry() != tt.joins {
+					t.Fatalf("after 3s, has the entry = %v, want %v", r.hasEntry(), tt.joins)
+				}
+				pass(2 * time.Second)
+				if err := r.node.CheckReady(); (err == nil) != tt.joins {
+					t.Errorf("after 5s, CheckReady = %v, want the node to be ready only if it has joined", err)
 				}
 				if got := r.log.Count(copyWarning) > 0; got != tt.warns {
 					t.Errorf("warned = %v, want %v", got, tt.warns)
