@@ -12,7 +12,7 @@ import (
 // This file decides whether a node that stops may take writes with it (rule H6). The decision depends neither on the call that
 // stops the node, nor on whether the node persists the writes, because a deploy may never read its store again.
 
-// A Loss is the reason why the nodes that keep running may lack writes of a node that stops.
+// A Loss is the reason why the nodes that keep running may be missing writes of a node that stops.
 type Loss uint8
 
 // Results of [Core.Loss].

@@ -82,10 +82,9 @@ func (s *stopTable) live(kind seeding, name string, body func(*fleet, stopCall))
 
 // These are the outcomes of a stop: no error, or a part of the text of an error that wraps ErrTooFewPeers.
 const (
-	noReport       = ""
-	mayBeGone      = "the other nodes are out of reach, or may simply be gone"
-	peersAreUnfit  = "have a failing store"
-	notRepublished = "start a node from that store again"
+	noReport      = ""
+	mayBeGone     = "the other nodes are out of reach, or may simply be gone"
+	peersAreUnfit = "have a failing store"
 )
 
 // wantStop ends the nodes together, and checks the outcome for each.

@@ -44,7 +44,9 @@ func storeKey(s *gossiptest.Sim, c *gossiptest.Cluster[stoppingPod], i int) {
 // TestStoredWriteOfNodeThatIsCutOff stops a node whose store has the only copy of a write. A deploy may discard that store
 // after a stop has returned nil, so every method must report the write. A restart must deliver it.
 func TestStoredWriteOfNodeThatIsCutOff(t *testing.T) {
-	for name, stop := range map[string]stopMethod{"Shutdown": (*grapevine.Node).Shutdown, "Stop": (*grapevine.Node).Stop, "Close": closeNode} {
+	for name, stop := range map[string]stopMethod{
+		"Shutdown": (*grapevine.Node).Shutdown, "Stop": (*grapevine.Node).Stop, "Close": closeNode,
+	} {
 		t.Run(name, func(t *testing.T) {
 			for _, cutFor := range []time.Duration{time.Second, time.Minute} { // before and after the others count as failed
 				gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
