@@ -15,8 +15,8 @@ const repairParts = 16
 // that the function lacking returns, which gets those that the store has. The changes among them are those that the store has never had.
 //
 // After a loss, the lost records may take the room of the spare, because confirmed entries matter more than later writes. In a large
-// store, the changes may not, and the lost records take only so much of it that one of their segments would fit again. The others go
-// first, so the spare is never given up for a repair that then does not fit.
+// store, the changes may not, and the lost records take only so much of it that one of their segments would fit again. A damaged segment
+// frees that much when it is replaced. The other records go first, so the spare is never given up for a repair that then does not fit.
 func (db *DB) Patch(ctx context.Context, note Note, lacking func(intact []*core.Record) (lost, changes []*core.Record)) error {
 	db.rewrite = nil
 	if db.problem != nil {
@@ -31,9 +31,13 @@ func (db *DB) Patch(ctx context.Context, note Note, lacking func(intact []*core.
 		return db.endPatch(ctx, &write{Note: note, recs: slices.Concat(lost, changes)})
 	}
 
+	room := db.chunkSize
+	if len(db.unreadable) == 0 {
+		room -= 3 * db.chunkSize / (2 * repairParts)
+	}
 	last := len(lost) // the index of the first record that may take the room of the spare
 	for size := 0; last > 0; last-- {
-		if size += lost[last-1].Size(); size > db.chunkSize-3*db.chunkSize/(2*repairParts) && last < len(lost) {
+		if size += lost[last-1].Size(); size > room && last < len(lost) {
 			break
 		}
 	}

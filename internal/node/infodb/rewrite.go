@@ -61,6 +61,9 @@ func (db *DB) MayPauseRewrite(note Note, all map[string]*core.Record) bool {
 	return !fits && db.CanRewrite() && !db.isRecovering && !db.MayBeFull(note) && !db.IsRewriteOverdue()
 }
 
+// InheritsRewrite reports whether an earlier run has left the store at over twice the size of its records, and no rewrite has ended since.
+func (db *DB) InheritsRewrite() bool { return db.inheritsRewrite.Load() }
+
 // IsRewriteOverdue reports whether several runs have ended without completing the rewrite that their number has made due. If rewrites
 // were still paused, a program that exits as soon as its write is confirmed would never compact its store.
 func (db *DB) IsRewriteOverdue() bool { return len(db.seen) > db.maxRuns+db.tailRuns }
@@ -133,6 +136,7 @@ func (r *rewrite) storeStep(ctx context.Context) (isDone bool, _ error) {
 		return false, err
 	}
 	db.unrepaired, db.former = nil, nil
+	db.inheritsRewrite.Store(false)
 	clear(db.failed)
 	return true, nil
 }
