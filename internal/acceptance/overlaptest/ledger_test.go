@@ -54,6 +54,15 @@ func (l *ledger) forgetSince(t time.Time) {
 	maps.DeleteFunc(l.confirmed, func(_ string, c confirmation) bool { return !c.at.Before(t) })
 }
 
+// until returns a copy of l with only the writes that were confirmed at or before t.
+func (l *ledger) until(t time.Time) *ledger {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	earlier := &ledger{confirmed: maps.Clone(l.confirmed)}
+	earlier.forgetSince(t.Add(time.Nanosecond))
+	return earlier
+}
+
 // An audit is the difference between a ledger and what a node shows. Its lists hold keys, in order.
 type audit struct {
 	lost   []string // entries that are missing, or have another value
