@@ -132,15 +132,18 @@ func requireClients(config *tls.Config) *tls.Config {
 			}
 		}
 		chosen = cmp.Or(chosen, config).Clone()
-		chosen.GetConfigForClient = nil
-		switch chosen.ClientAuth {
-		case tls.RequestClientCert:
-			chosen.ClientAuth = tls.RequireAnyClientCert
-		case tls.VerifyClientCertIfGiven:
-			chosen.ClientAuth = tls.RequireAndVerifyClientCert
-		}
-		if !verifiesClients(chosen) {
-			return nil, errors.New("the TLS configuration for this client does not verify it: set ClientCAs, and tls.RequireAndVerifyClientCert")
+		verifyPeer, verifyConnection := chosen.VerifyPeerCertificate, chosen.VerifyConnection
+		replacesCAs := (verifyPeer != nil || verifyConnection != nil) &&
+			(chosen.ClientAuth == tls.RequestClientCert || chosen.ClientAuth == tls.RequireAnyClientCert)
+		chosen.SessionTicketsDisabled = true // a resumed session would skip VerifyPeerCertificate
+		chosen.VerifyConnection = func(s tls.ConnectionState) error {
+			switch {
+			case len(s.PeerCertificates) == 0, len(s.VerifiedChains) == 0 && !replacesCAs:
+				return errors.New("the client has presented no certificate that TLS has verified: set ClientCAs, and tls.RequireAndVerifyClientCert")
+			case verifyConnection != nil:
+				return verifyConnection(s)
+			}
+			return nil
 		}
 		return chosen, nil
 	}

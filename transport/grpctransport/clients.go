@@ -2,9 +2,9 @@ package grpctransport
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/guard"
 )
 
@@ -15,48 +15,17 @@ const sharedRemedy = "create the server with grpc.Creds(credentials.NewTLS(secur
 
 // These errors are the reasons for which a stream is refused. Both the client and the log of the server get their text.
 var (
-	errUnverified    = errors.New("the shared gRPC server has not verified the client's certificate or shared key: " + sharedRemedy)
-	errNoCertificate = errors.New("the client has presented no certificate: replace Options.ServerCredentials and DialCredentials " +
-		"with Options.TLS from transport.LoadTLS or Keyring.TLS, and add Options.AllowPlaintext if the clients need none")
+	errSharedServer      = errors.New("the shared gRPC server has not verified the client's certificate or shared key: " + sharedRemedy)
+	errServerCredentials = errors.New("the server's credentials have not verified the client's certificate against a CA: replace " +
+		"Options.ServerCredentials and DialCredentials with Options.TLS from transport.LoadTLS or Keyring.TLS; or set " +
+		"Options.AllowPlaintext if every client that the credentials admit may read and write all entries")
 )
 
 // checkClient returns an error if the stream with the given context must not become a link. The address of the client does
 // not count, because a proxy or a sidecar connects from loopback on behalf of anyone.
 func (t *Transport) checkClient(ctx context.Context) error {
-	state := tlsState(ctx)
-	switch {
-	case t.opts.AllowPlaintext:
-		return nil
-	case t.server == nil && !isVerified(state, t.opts.TLS):
-		return errUnverified
-	case t.needsCertificate && state != nil && len(state.PeerCertificates) == 0:
-		return errNoCertificate
+	if t.ifUnverified != nil && endpoint.VerifyClient(tlsState(ctx), guard.TLS(t.opts.TLS)) != nil {
+		return t.ifUnverified
 	}
 	return nil
-}
-
-// isVerified reports whether the client of a shared server has proved who it is. Both arguments may be nil.
-//
-// A handshake records only that a CA has verified the certificate. It does not record that a callback has, as the callback of a
-// transport.Keyring does, and the server may have accepted any certificate. The callbacks of config therefore run again,
-// provided that they are meant to do the whole verification.
-func isVerified(state *tls.ConnectionState, config *tls.Config) bool {
-	switch {
-	case state == nil || len(state.PeerCertificates) == 0:
-		return false
-	case len(state.VerifiedChains) > 0:
-		return true
-	case config == nil, config.ClientAuth != tls.RequestClientCert && config.ClientAuth != tls.RequireAnyClientCert,
-		config.VerifyPeerCertificate == nil && config.VerifyConnection == nil:
-		return false
-	}
-	config = guard.TLS(config)
-	var raw [][]byte
-	for _, c := range state.PeerCertificates {
-		raw = append(raw, c.Raw)
-	}
-	if config.VerifyPeerCertificate != nil && config.VerifyPeerCertificate(raw, nil) != nil {
-		return false
-	}
-	return config.VerifyConnection == nil || config.VerifyConnection(*state) == nil
 }

@@ -21,8 +21,8 @@ import (
 //
 // Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
 // transport.Keyring or transport.LoadTLS, or Options.ServerCredentials. Otherwise the error wraps gossip.ErrConfig, unless
-// Options.AllowPlaintext is set. The same applies to an Options.Listener of any type whose Addr names a host
-// beyond loopback.
+// Options.AllowPlaintext is set. The same applies to an Options.Listener, unless its Addr is a loopback address, or its
+// network is "unix" or that of a pipe, such as "pipe" or "bufconn".
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {
@@ -42,13 +42,17 @@ func listen(address string, opts *Options) (*Transport, error) {
 		return nil, err
 	}
 	o.Listener, o.Advertise = listener, choice.Addr
-	needsCertificate := !o.AllowPlaintext && endpoint.IsExposed(listener.Addr())
-	if needsCertificate && o.TLS != nil {
+	needsCredentials := !o.AllowPlaintext && endpoint.IsExposed(listener.Addr())
+	var ifUnverified error
+	switch {
+	case needsCredentials && o.TLS != nil:
 		o.ServerCredentials = credentials.NewTLS(guard.TLS(endpoint.RequireClients(endpoint.AcceptTLS(o.TLS))))
+	case needsCredentials:
+		ifUnverified = errServerCredentials
 	}
 	t := newTransport(o)
-	t.needsCertificate = needsCertificate
-	t.server = newServer(o, needsCertificate, t.refused, func(err error) { t.report(t.Addr(), err) })
+	t.ifUnverified = ifUnverified
+	t.server = newServer(o, needsCredentials, t.refused, func(err error) { t.report(t.Addr(), err) })
 	t.register(t.server.grpc)
 	t.work.Go(func() { t.shutdown(t.server.grpc.Serve(t.server.listener)) })
 	return t, nil
@@ -84,6 +88,9 @@ func Register(s grpc.ServiceRegistrar, advertise transport.Addr, opts *Options) 
 	o := opts.orDefault()
 	o.Advertise = advertise
 	t := newTransport(o)
+	if !o.AllowPlaintext {
+		t.ifUnverified = errSharedServer
+	}
 	t.register(s)
 	return t, nil
 }

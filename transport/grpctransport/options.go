@@ -84,22 +84,24 @@ type Options struct {
 	Advertise transport.Addr
 
 	// AllowPlaintext lets anyone who can reach the node join the cluster. Without it, Listen refuses an address that
-	// other machines can reach, unless TLS verifies clients or ServerCredentials are secure.
+	// other machines can reach, unless TLS or ServerCredentials are set, and then admits only verified clients.
 	//
 	// Together with TLS, it lets the transport also link to peers without TLS, so that encryption can be turned on or
 	// off one node at a time; see [transport.PlaintextAllower]. The transport then accepts both kinds of connection. It
 	// dials with TLS, and dials again in plaintext only if the peer responds in plaintext, never after a timeout or a
 	// rejected certificate or key.
 	//
-	// With Register, it lets every client that the shared server admits join the cluster. Set it if an interceptor, a service
-	// mesh or credentials other than TLS authenticate the clients. It changes neither what that server accepts nor how links are
-	// dialed, so to turn encryption on or off, use Listen on another port until all nodes have changed.
+	// With Register or ServerCredentials, it lets every client that the server admits join the cluster. Set it if an interceptor,
+	// a service mesh or credentials other than TLS authenticate the clients. It changes neither what that server accepts nor how links
+	// are dialed, so to turn encryption on or off, use Listen with TLS until all nodes have changed.
 	AllowPlaintext bool
 
 	// ServerCredentials secure accepted links. Nil means plaintext. Setting only one of DialCredentials and
 	// ServerCredentials is usually a mistake, so Listen returns an error. If it is intended, set the other to
-	// insecure.NewCredentials(). The credentials must authenticate clients. Listen cannot check how they do that, but beyond
-	// loopback it refuses a TLS client that has presented no certificate.
+	// insecure.NewCredentials().
+	//
+	// Beyond loopback, a stream becomes a link only if the credentials have verified the client's certificate against a CA, or
+	// AllowPlaintext is set. Other streams get status UNAUTHENTICATED. For shared keys or a verifying callback, use TLS instead.
 	ServerCredentials credentials.TransportCredentials
 
 	// ServerOptions are applied after this package's own options and override them, except for the codec, the
@@ -148,7 +150,7 @@ func (o *Options) checkListen(address string) error {
 	if o == nil {
 		o = new(Options)
 	}
-	var addrErr, credsErr, plaintextErr error
+	var addrErr, credsErr error
 	switch {
 	case o.Listener == nil && address == "":
 		addrErr = errors.New("an address or a Listener is required")
@@ -158,15 +160,9 @@ func (o *Options) checkListen(address string) error {
 	if (o.DialCredentials == nil) != (o.ServerCredentials == nil) {
 		credsErr = errors.New("DialCredentials and ServerCredentials must be set together")
 	}
-	if o.AllowPlaintext && o.hasSecureCredentials() {
-		plaintextErr = errors.New("AllowPlaintext cannot apply to ServerCredentials: use TLS instead")
-	}
 	return errors.Join(o.checkShared(), endpoint.CheckTLS(o.TLS, o.DialTLS), addrErr,
-		endpoint.CheckAdvertised(o.Advertise), credsErr, plaintextErr)
+		endpoint.CheckAdvertised(o.Advertise), credsErr)
 }
-
-// hasSecureCredentials reports whether ServerCredentials is secure.
-func (o *Options) hasSecureCredentials() bool { return isSecure(o.ServerCredentials) }
 
 // isSecure reports whether c is anything other than nil or insecure.NewCredentials().
 func isSecure(c credentials.TransportCredentials) bool {
@@ -178,7 +174,7 @@ func (o *Options) checkClients() error {
 	if o == nil {
 		o = new(Options)
 	}
-	if o.AllowPlaintext || o.hasSecureCredentials() {
+	if o.AllowPlaintext || isSecure(o.ServerCredentials) {
 		return nil
 	}
 	return endpoint.CheckClients(o.TLS, "grpctransport")

@@ -33,7 +33,9 @@ type Transport struct {
 	stop     sync.Once
 	work     sync.WaitGroup // counts open client connections and running handlers
 
-	needsCertificate bool // the server that Listen started is exposed, and Options.AllowPlaintext is not set
+	// The field ifUnverified is the error for a stream that fails endpoint.VerifyClient. It is nil if clients need no
+	// credentials, or if the handshakes of Options.TLS have already applied that rule.
+	ifUnverified error
 
 	mu      sync.Mutex         // guards the fields below
 	links   map[*link]struct{} // all open links; nil once the transport is closed

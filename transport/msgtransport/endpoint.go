@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	platform "github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -87,9 +88,11 @@ func (e *endpoint) deadline(t time.Time) instant {
 	return t.Sub(e.epoch)
 }
 
-// Addr implements [net.Listener]. It omits the application's name for the network, because with a name such as "ws",
-// streamtransport would take the inbox for a host, and ask for credentials.
-func (e *endpoint) Addr() net.Addr { return transport.MakeAddr("inbox", e.addr.String()) }
+// Addr implements [net.Listener]. It replaces the application's name for the network with the one for which streamtransport
+// asks for no credentials.
+func (e *endpoint) Addr() net.Addr {
+	return transport.MakeAddr(platform.BrokerNetwork, e.addr.String())
+}
 
 // Accept implements [net.Listener]. It also returns the notices, after which streamtransport calls it again.
 func (e *endpoint) Accept() (net.Conn, error) {

@@ -54,8 +54,8 @@
 //   - A Dialer that pools connections, as with a stream multiplexer, sends the keepalives that the method Dial of
 //     [transport.Transport] describes.
 //
-// If the listener's Addr names a host beyond loopback, and its connections authenticate their clients without Options.TLS,
-// set Options.AllowPlaintext.
+// [Listen] needs Options.TLS unless the listener's Addr shows that only this machine can connect. If the connections
+// authenticate their clients without it, set Options.AllowPlaintext.
 //
 // # Limits
 //

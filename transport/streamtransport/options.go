@@ -62,7 +62,7 @@ type Options struct {
 	// Listener, if not nil, supplies incoming connections, and the address passed to Listen must be empty. The
 	// Transport takes ownership of the listener and closes it. If TLS is set, the Transport adds it to
 	// the listener's connections. Connections that are already secure can implement [Authenticated] instead, and then
-	// need AllowPlaintext if the listener's Addr is beyond loopback.
+	// need AllowPlaintext unless the listener is local; see [Listen].
 	Listener net.Listener
 
 	// Dialer opens the connection for a dialed link. Nil means a dialer that supports the networks "tcp" and "unix" and

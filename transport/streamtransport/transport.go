@@ -67,7 +67,8 @@ var (
 //
 // Any address other than a loopback address or a Unix socket needs an Options.TLS that verifies clients, such as one from
 // transport.Keyring or transport.LoadTLS. Otherwise the error wraps gossip.ErrConfig, unless Options.AllowPlaintext is
-// set. The same applies to an Options.Listener of any type whose Addr names a host beyond loopback.
+// set. The same applies to an Options.Listener, unless its Addr is a loopback address, or its network is "unix" or that of a
+// pipe, such as "pipe" or "bufconn".
 func Listen(address string, opts *Options) (*Transport, error) {
 	t, err := listen(address, opts)
 	if err != nil {

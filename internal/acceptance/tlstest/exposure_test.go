@@ -2,6 +2,7 @@ package tlstest_test
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"net"
 	"strings"
@@ -182,13 +183,40 @@ func TestCallbacksCannotAdmitUnverifiedClients(t *testing.T) {
 	}
 }
 
+// Package tls does not call VerifyPeerCertificate for a resumed session, whose ticket may be from a server for the public.
+func TestResumedSessionIsVerified(t *testing.T) {
+	public := withClientAuth(testca.New(t).Mutual(t, testca.Named("a")), tls.RequireAnyClientCert)
+	public.SetSessionTicketKeys([][32]byte{{1}})
+	pinned := public.Clone()
+	pinned.VerifyPeerCertificate = func([][]byte, [][]*x509.Certificate) error { return errors.New("unknown certificate") }
+	stranger := anyServer(testca.New(t).Issue(t, testca.Named("b")))
+	stranger.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+	client, err := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{TLS: stranger})
+	nodetest.Must(t, err)
+	defer client.Close()
+	dial := func(address string, config *tls.Config) error {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		nodetest.Must(t, err)
+		server, err := streamtransport.Listen("", &streamtransport.Options{Listener: relabeled{l, otherAddr{"tcp", address}}, TLS: config})
+		nodetest.Must(t, err)
+		defer server.Close()
+		_, err = client.Dial(t.Context(), transport.MakeAddr("tcp", l.Addr().String()))
+		return err
+	}
+	nodetest.Must(t, dial("127.0.0.1:7946", public))
+	if err := dial("192.0.2.1:7946", pinned); !errors.Is(err, transport.ErrUnauthorized) {
+		t.Errorf("Dial with the ticket of another server = %v, want ErrUnauthorized", err)
+	}
+}
+
 func TestServerOptionsCannotReplaceCredentials(t *testing.T) {
-	shared := keyring(t, key("a")).TLS()
-	anyClient := withClientAuth(testca.New(t).Mutual(t, testca.Named("a")), tls.RequireAnyClientCert)
+	ca := testca.New(t)
+	mutual, member := ca.Mutual(t, testca.Named("a")), anyServer(ca.Issue(t, testca.Named("b")))
+	anyClient := withClientAuth(mutual, tls.RequireAnyClientCert)
 	stranger := anyServer(testca.New(t).Issue(t, testca.Named("b")))
 	for field, opts := range map[string]grpctransport.Options{
-		"TLS":               {TLS: shared},
-		"ServerCredentials": {ServerCredentials: credentials.NewTLS(shared), DialCredentials: credentials.NewTLS(shared)},
+		"TLS":               {TLS: mutual},
+		"ServerCredentials": {ServerCredentials: credentials.NewTLS(mutual), DialCredentials: credentials.NewTLS(mutual)},
 	} {
 		for kind, weak := range map[string]struct{ server, client *tls.Config }{"plaintext": {}, "any certificate": {anyClient, stranger}} {
 			t.Run(field+"/"+kind, func(t *testing.T) {
@@ -205,9 +233,9 @@ func TestServerOptionsCannotReplaceCredentials(t *testing.T) {
 				nodetest.Must(t, err)
 				defer client.Close()
 				if _, err := client.Dial(t.Context(), server.Addr()); err == nil {
-					t.Fatal("a client without the key has connected")
+					t.Fatal("a client without a valid certificate has connected")
 				}
-				wantAccess(t, server, shared, "")
+				wantAccess(t, server, member, "")
 			})
 		}
 	}
@@ -226,9 +254,6 @@ func TestGRPCCredentialsMustBeSecure(t *testing.T) {
 	secure := credentials.NewTLS(keyring(t, key("a")).TLS())
 	tr, err = listen(secure, false)
 	wantRefusal(t, "TLS credentials", tr, err)
-	if _, err := listen(secure, true); err == nil || !strings.Contains(err.Error(), "use TLS instead") {
-		t.Errorf("TLS credentials with AllowPlaintext: %v, want an error that points to Options.TLS", err)
-	}
 }
 
 func TestListenerOfTheApplication(t *testing.T) {
@@ -269,6 +294,7 @@ func TestListenerOfTheApplication(t *testing.T) {
 			&net.UDPAddr{Port: 7946}, otherAddr{"tcp", ":7946"}, otherAddr{"tcp", "node-1:http"}, otherAddr{"tunnel", "https://node-1.example"},
 			transport.MakeAddr("http", "node-1:80"), transport.MakeAddr("http", "node-1"), transport.MakeAddr("ws", "//node-1:8080/gossip"),
 			otherAddr{"websocket", "node-1:8080/gossip"}, otherAddr{"quic", "192.0.2.1"}, otherAddr{"HTTP", "node-1"},
+			otherAddr{"tunnel", "node-1"}, otherAddr{"libp2p", "12D3KooW"}, otherAddr{"websocket", "websocket/unknown-addr"},
 		} {
 			tr, err = listen(relabeled{open("127.0.0.1:0"), addr}, false)
 			wantRefusal(t, name+" at "+addr.String(), tr, err, "AllowPlaintext")
@@ -276,6 +302,7 @@ func TestListenerOfTheApplication(t *testing.T) {
 		for _, addr := range []net.Addr{
 			transport.MakeAddr("pipe", "node-1"), transport.MakeAddr("http", "localhost"), transport.MakeAddr("ws", "//[::1]:8080/gossip"),
 			otherAddr{"websocket", "localhost:8080/gossip"}, otherAddr{"quic", "::1"}, otherAddr{"unixpacket", "//run/gossip"},
+			otherAddr{"bufconn", "bufconn"},
 		} {
 			tr, err = listen(relabeled{open("127.0.0.1:0"), addr}, false)
 			wantRefusal(t, name+" at "+addr.String(), tr, err)

@@ -157,29 +157,63 @@ func TestRegisterAsksForCredentials(t *testing.T) {
 	}
 }
 
-func TestServerCredentialsNeedACertificateBeyondLoopback(t *testing.T) {
-	shared := keyring(t, key("a")).TLS()
-	serverOnly := withClientAuth(testca.New(t).Mutual(t, testca.Named("a")), tls.NoClientCert)
+// otherProtocol is like ALTS: it is secure, but its streams do not show how the client was verified.
+type otherProtocol struct {
+	credentials.TransportCredentials
+}
+
+func (otherProtocol) Info() credentials.ProtocolInfo {
+	return credentials.ProtocolInfo{SecurityProtocol: "other"}
+}
+
+func TestServerCredentialsNeedAVerifiedClientBeyondLoopback(t *testing.T) {
+	ca := testca.New(t)
+	mutual, member := ca.Mutual(t, testca.Named("a")), anyServer(ca.Issue(t, testca.Named("b")))
+	stranger := anyServer(testca.New(t).Issue(t, testca.Named("b")))
+	asking := func(auth tls.ClientAuthType) credentials.TransportCredentials {
+		return credentials.NewTLS(withClientAuth(mutual, auth))
+	}
+	shared, other := keyring(t, key("a")).TLS(), otherProtocol{insecure.NewCredentials()}
 	for _, tt := range []struct {
-		name, address  string
-		server, client *tls.Config
-		refusal        string
+		name                                  string
+		server                                credentials.TransportCredentials
+		client                                *tls.Config
+		isLoopback, allowPlaintext, isRefused bool
 	}{
-		{name: "shared key", address: "192.0.2.1:7946", server: shared, client: shared},
-		{name: "loopback", address: "127.0.0.1:7946", server: serverOnly, client: anyServer()},
-		{name: "no certificate", address: "192.0.2.1:7946", server: serverOnly, client: anyServer(), refusal: "with Options.TLS"},
+		{name: "certificate", server: asking(tls.RequireAndVerifyClientCert), client: member},
+		{name: "optional certificate", server: asking(tls.VerifyClientCertIfGiven), client: member},
+		{name: "loopback", server: asking(tls.NoClientCert), client: anyServer(), isLoopback: true},
+		{name: "shared key with AllowPlaintext", server: credentials.NewTLS(shared), client: shared, allowPlaintext: true},
+		{name: "other protocol with AllowPlaintext", server: other, allowPlaintext: true},
+
+		{name: "no certificate", server: asking(tls.NoClientCert), client: anyServer(), isRefused: true},
+		{name: "optional certificate is missing", server: asking(tls.VerifyClientCertIfGiven), client: anyServer(), isRefused: true},
+		{name: "any certificate", server: asking(tls.RequireAnyClientCert), client: stranger, isRefused: true},
+		{name: "requested certificate", server: asking(tls.RequestClientCert), client: stranger, isRefused: true},
+		{name: "shared key", server: credentials.NewTLS(shared), client: shared, isRefused: true},
+		{name: "other protocol", server: other, isRefused: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			t.Parallel()
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			nodetest.Must(t, err)
-			creds := credentials.NewTLS(tt.server)
-			tr, err := grpctransport.Listen("", &grpctransport.Options{
-				Listener: relabeled{l, otherAddr{"tcp", tt.address}}, Advertise: transport.MakeAddr("tcp", l.Addr().String()),
-				ServerCredentials: creds, DialCredentials: creds,
-			})
+			opts := grpctransport.Options{
+				Listener: l, Advertise: transport.MakeAddr("tcp", l.Addr().String()),
+				ServerCredentials: tt.server, DialCredentials: tt.server, AllowPlaintext: tt.allowPlaintext,
+			}
+			if !tt.isLoopback {
+				opts.Listener = relabeled{l, otherAddr{"tcp", "192.0.2.1:7946"}}
+			}
+			tr, err := grpctransport.Listen("", &opts)
 			nodetest.Must(t, err)
-			wantAccess(t, tr, tt.client, tt.refusal)
+			if tr.AllowsPlaintext() {
+				t.Error("AllowsPlaintext = true, but ServerCredentials must never fall back to plaintext")
+			}
+			refusal := ""
+			if tt.isRefused {
+				refusal = "with Options.TLS"
+			}
+			wantAccess(t, tr, tt.client, refusal)
 		})
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"strconv"
-	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/plugin"
 )
@@ -22,86 +20,123 @@ var (
 // MakeKey is the first step of the advice in an error about a missing key.
 const MakeKey = `make a key with "openssl rand -base64 32", and put that same key in the variable CLUSTER_KEY on every machine`
 
-// CheckClients returns nil if a transport with the given Options.TLS accepts only authenticated peers. Otherwise it returns
-// the error with which the transport refuses an address beyond loopback. That error wraps [plugin.ErrConfig], and either
-// [ErrNoTLS] or [ErrAnyClient]. The argument pkg is the name of the transport's package.
+// CheckClients returns the error with which a transport refuses an exposed address, if its Options.TLS is evidently not meant to
+// verify clients. That error wraps [plugin.ErrConfig], and either [ErrNoTLS] or [ErrAnyClient]. The argument pkg is the name of the
+// transport's package.
+//
+// CheckClients only reports a mistake early. Whatever it returns, [VerifyClient] decides on each client.
 func CheckClients(config *tls.Config, pkg string) error {
 	const otherwise = "\n\tor listen on 127.0.0.1 if all nodes run on this machine" +
-		"\n\tor set Options.AllowPlaintext if you trust everyone on the network, or if your Options.Listener authenticates its clients"
+		"\n\tor set Options.AllowPlaintext if you trust everyone on the network, or if your Options.Listener authenticates its clients or stays within this machine"
 	switch {
 	case config == nil:
 		return fmt.Errorf("%w: %w\n\t%s"+
 			"\n\tthen load it: keys, err := transport.NewKeyring([]byte(os.Getenv(\"CLUSTER_KEY\")))"+
 			"\n\tand pass it to Listen: &%s.Options{TLS: keys.TLS()}%s", plugin.ErrConfig, ErrNoTLS, MakeKey, pkg, otherwise)
-	case !verifiesClients(config):
+	case !mayVerifyClients(config):
 		return fmt.Errorf("%w: %w\n\tcreate Options.TLS with transport.LoadTLS, or set its ClientCAs, and its ClientAuth to "+
 			"tls.RequireAndVerifyClientCert%s", plugin.ErrConfig, ErrAnyClient, otherwise)
 	}
 	return nil
 }
 
-// verifiesClients reports whether a server with the given configuration may reject a client for its certificate. The
-// application's callbacks cannot be inspected, so they are assumed to do that.
-func verifiesClients(c *tls.Config) bool {
+// mayVerifyClients reports whether a server with the given configuration is meant to verify its clients.
+func mayVerifyClients(c *tls.Config) bool {
 	_, isLoaded := c.ClientSessionCache.(loaded) // AcceptTLS then uses the fields of c, despite GetConfigForClient
-	return c.ClientAuth == tls.RequireAndVerifyClientCert ||
-		c.ClientAuth != tls.NoClientCert && (c.VerifyConnection != nil || c.VerifyPeerCertificate != nil) ||
+	return c.ClientAuth == tls.RequireAndVerifyClientCert || c.ClientAuth != tls.NoClientCert && hasCallback(c) ||
 		c.GetConfigForClient != nil && !isLoaded
 }
 
-// RequireClients returns a configuration like config for a listener that needs credentials. It completes [CheckClients], which
-// cannot know what GetConfigForClient will return, or whether a callback accepts a client without a certificate. The result
-// makes an optional certificate mandatory, and fails the handshake if nothing would verify that certificate.
+func hasCallback(c *tls.Config) bool {
+	return c.VerifyConnection != nil || c.VerifyPeerCertificate != nil
+}
+
+// verifiesByCallback reports whether the callbacks of c take the place of CAs, as the callback of a transport.Keyring does. With
+// any other ClientAuth, a callback may rely on a CA, and its approval alone proves nothing.
+func verifiesByCallback(c *tls.Config) bool {
+	return c != nil && hasCallback(c) && (c.ClientAuth == tls.RequestClientCert || c.ClientAuth == tls.RequireAnyClientCert)
+}
+
+// errUnverified is the reason for which VerifyClient refuses a client that no callback has judged.
+var errUnverified = errors.New("the client has presented no certificate that TLS has verified: give it one, and set ClientCAs and " +
+	"tls.RequireAndVerifyClientCert, also in the result of GetConfigForClient; or set AllowPlaintext if you trust everyone on the network")
+
+// VerifyClient is the rule that admits a client to a listener that needs credentials. It returns nil only if the client has
+// presented a certificate, and either a CA has verified it, or the callbacks of the node's own configuration accept it.
+//
+// A handshake does not record that a callback has accepted the certificate, so VerifyClient calls the callbacks itself. The state
+// is nil for a connection without TLS. The configuration may be nil too.
+func VerifyClient(state *tls.ConnectionState, own *tls.Config) error {
+	switch {
+	case state == nil || len(state.PeerCertificates) == 0:
+		return errUnverified
+	case len(state.VerifiedChains) > 0:
+		return nil
+	case !verifiesByCallback(own):
+		return errUnverified
+	}
+	if own.VerifyPeerCertificate != nil {
+		var raw [][]byte
+		for _, c := range state.PeerCertificates {
+			raw = append(raw, c.Raw)
+		}
+		if err := own.VerifyPeerCertificate(raw, nil); err != nil {
+			return err
+		}
+	}
+	if own.VerifyConnection != nil {
+		return own.VerifyConnection(*state)
+	}
+	return nil
+}
+
+// RequireClients returns a configuration like config, in which every handshake must pass [VerifyClient], whichever
+// configuration GetConfigForClient chooses. A client that is refused gets a TLS alert.
 func RequireClients(config *tls.Config) *tls.Config {
 	c := config.Clone()
-	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (chosen *tls.Config, err error) {
+	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		own := config
 		if config.GetConfigForClient != nil {
-			if chosen, err = config.GetConfigForClient(hello); err != nil {
+			forClient, err := config.GetConfigForClient(hello)
+			if err != nil {
 				return nil, err
 			}
+			own = cmp.Or(forClient, config)
 		}
-		chosen = cmp.Or(chosen, config).Clone()
-		chosen.GetConfigForClient = nil // package tls does not call it again
-		switch chosen.ClientAuth {
-		case tls.RequestClientCert:
-			chosen.ClientAuth = tls.RequireAnyClientCert
-		case tls.VerifyClientCertIfGiven:
-			chosen.ClientAuth = tls.RequireAndVerifyClientCert
+		chosen := own.Clone()
+		if verifiesByCallback(own) { // VerifyClient calls them
+			chosen.VerifyPeerCertificate, chosen.VerifyConnection = nil, nil
 		}
-		if !verifiesClients(chosen) {
-			return nil, fmt.Errorf("%w: let GetConfigForClient return a configuration with ClientCAs and "+
-				"tls.RequireAndVerifyClientCert, or set AllowPlaintext if you trust everyone on the network", ErrAnyClient)
+		next := chosen.VerifyConnection
+		chosen.VerifyConnection = func(state tls.ConnectionState) error {
+			if err := VerifyClient(&state, own); err != nil || next == nil {
+				return err
+			}
+			return next(state)
 		}
 		return chosen, nil
 	}
 	return c
 }
 
-// IsExposed reports whether other machines may be able to connect to a listener with the given address. The type of the
-// listener does not count, because a wrapper may only limit or count the connections.
-//
-// An address can be exposed if it names a host: it is a URL or an IP address, has a port, or belongs to an Internet protocol. Any
-// other address is that of a pipe, a simulation or an inbox on a broker, each of which has its own guard.
+// BrokerNetwork is the network in the Addr of a listener on a message broker, which the broker's own credentials guard.
+const BrokerNetwork = "inbox"
+
+// IsExposed reports whether a listener with the given address needs credentials. Every listener does, unless its address shows that
+// only this machine can connect. The type of the listener does not count, because a wrapper may only limit or count the connections.
 func IsExposed(a net.Addr) bool {
 	if a == nil {
 		return true
 	}
-	network, address := a.Network(), a.String()
-	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		host = address
-	}
-	port, _, _ = strings.Cut(port, "/") // as in "node-1:8080/gossip"
-	_, err = strconv.ParseUint(port, 10, 32)
-	namesHost := err == nil || net.ParseIP(host) != nil
-	switch strings.TrimRight(strings.ToLower(network), "46") {
-	case "unixpacket": // a path can look like a URL
+	switch a.Network() {
+	case "unixpacket", "pipe", "memory", "bufconn", "sim", BrokerNetwork: // IsLocalOnly knows "unix" and "mem"
 		return false
-	case "tcp", "udp", "http", "https", "ws", "wss":
-		namesHost = true
 	}
-	if u, err := url.Parse(address); err == nil && u.Host != "" {
-		host, namesHost = u.Hostname(), true
+	host := a.String()
+	if u, err := url.Parse(host); err == nil && u.Host != "" {
+		host = u.Hostname()
+	} else if h, _, err := net.SplitHostPort(host); err == nil {
+		host = h
 	}
-	return namesHost && !IsLocalOnly(network, net.JoinHostPort(host, "0"))
+	return !IsLocalOnly(a.Network(), net.JoinHostPort(host, "0"))
 }

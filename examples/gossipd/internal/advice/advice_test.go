@@ -40,7 +40,7 @@ var goAdvice = regexp.MustCompile(`\b([Rr]aise|[Ll]ower|[Ss]et|[Uu]se|call|corre
 var unreachable = []string{
 	// gossipd validates or sets these itself.
 	"Config.Name", "Config.ClusterID", "KeepNodeID", "KeepSentinel", "Repair requires", "NoWait is set", "Info.Expires",
-	"create Options.TLS", "let GetConfigForClient return", "set WatchOptions.Prefix", "inspect.Options{Private: true}", "open the page at localhost",
+	"create Options.TLS", "in the result of GetConfigForClient", "set WatchOptions.Prefix", "inspect.Options{Private: true}", "open the page at localhost",
 	// gossipd derives no typed keys.
 	"call For with each part",
 	// gossipd makes no calls.
