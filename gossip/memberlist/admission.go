@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -23,6 +24,10 @@ import (
 //
 // Config.Alive and Config.CIDRsAllowed apply to the last two. A bridge that wants to join has to do so through memberlist.
 // Only a descriptor tells it from a native member, and has the metadata for Alive, so the gate reads ahead to it.
+//
+// A bridge that withholds its node relays entries to anyone, although its application has not allowed that. Each peer must
+// then have accepted the risk itself, or withhold its own node. A peer that other machines cannot reach has had to do neither,
+// so the gate refuses it on any ground.
 
 // admissionDelay is how long the gate waits for news of a peer that may have just joined through another member. It is
 // less than the time after which a silent link is closed.
@@ -64,6 +69,12 @@ func (l *link) greet(frame []byte) ([]byte, error) {
 	peer.isChosen = p.isChosen
 	switch {
 	case h.ClusterId != "" && h.ClusterId != g.b.base.Cluster: // the node refuses the peer, and tells it why
+	case g.isOpen && peer.opensLink && (peer.address == "" || endpoint.IsLocalOnly(f.Addr.GetNetwork(), peer.address)):
+		g.b.refuseOnce.Do(func() {
+			g.b.log.warn("refusing links with dial-only nodes and nodes on loopback, such as %.255q: %v", peer.name, errOpen)
+		})
+		l.Close()
+		return nil, fmt.Errorf("%w: %w", transport.ErrClosed, errOpen)
 	case l.dialed == "" && isProbe && peer.id != g.node.GetNodeID(): // the node responds only with its identity
 		g.noteProbe(h.Instance)
 	case peer.isChosen && !peer.opensLink:

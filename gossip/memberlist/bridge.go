@@ -54,6 +54,7 @@ type bridge struct {
 
 	needsKey    bool      // other machines may reach the member, and Options.Configure has not set AllowPlaintext
 	explainOnce sync.Once // logs why Memberlist.Grapevine returns nil
+	refuseOnce  sync.Once // logs why the gate refuses local peers
 
 	current atomic.Pointer[session] // the latest session, which may have stopped
 	sending chan struct{}           // holds a value for each best-effort message that is on its way to a native member

@@ -23,6 +23,8 @@ type gate struct {
 	b    *bridge
 	node *grapevine.Node // set before the node runs
 
+	isOpen bool // a copy of session.isWithheld, set before the node runs
+
 	// The field former has the descriptors that the bridge's previous node held. The new node starts without any, but
 	// native members can only find it by dialing it.
 	former map[run]*gossip.NodeDescriptor

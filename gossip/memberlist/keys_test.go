@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -141,6 +143,76 @@ func TestEntriesDoNotLeakDuringStagedEncryption(t *testing.T) {
 			s.Errorf("a node without the key reads the entry with the error %v, want %v", err, gossip.ErrNotFound)
 		}
 	})
+}
+
+// A logWatcher calls a function for each line of a log.
+type logWatcher func(line string)
+
+func (f logWatcher) Write(p []byte) (int, error) {
+	f(string(p))
+	return len(p), nil
+}
+
+// A node that listens only on loopback needs neither a key nor AllowPlaintext, so an open bridge must not relay its entries.
+func TestOpenBridgeRefusesLocalNodes(t *testing.T) {
+	native := func(cfg grapevine.Config) func(context.Context, *testing.T, string) error {
+		return func(ctx context.Context, _ *testing.T, seed string) error {
+			cfg.Cluster, cfg.Seeds, cfg.Logger = "memberlist", []string{seed}, slog.New(slog.DiscardHandler)
+			node, err := grapevine.Start(ctx, cfg)
+			if err != nil {
+				return err
+			}
+			return node.Close()
+		}
+	}
+	for kind, join := range map[string]func(ctx context.Context, t *testing.T, seed string) error{
+		"loopback":  native(grapevine.Config{Listen: "127.0.0.1:0"}),
+		"dial-only": native(grapevine.Config{DialOnly: true, Name: "local"}),
+		"bridge": func(ctx context.Context, t *testing.T, seed string) error {
+			l, err := memberlist.Create(loopback("local"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.Shutdown()
+			if _, err := l.Join([]string{seed}); err != nil {
+				t.Fatalf("memberlist's Join: %v", err)
+			}
+			for range l.Grapevine().WatchMembers(ctx) {
+				if len(l.Grapevine().Members()) > 1 {
+					return nil
+				}
+			}
+			return ctx.Err()
+		},
+	} {
+		for _, allowPlaintext := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/AllowPlaintext=%t", kind, allowPlaintext), func(t *testing.T) {
+				refused := errors.New("the bridge has logged the remedy")
+				ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+				defer stop()
+				ctx, cancel := context.WithCancelCause(ctx)
+				defer cancel(nil)
+				conf := loopback("open")
+				conf.BindAddr, conf.AdvertiseAddr = "0.0.0.0", "127.0.0.1"
+				conf.LogOutput = logWatcher(func(line string) {
+					if strings.Contains(line, "c.AllowPlaintext = true") {
+						cancel(refused)
+					}
+				})
+				open, err := memberlist.CreateWithOptions(conf, &memberlist.Options{
+					Configure: func(c *grapevine.Config) { c.AllowPlaintext = allowPlaintext },
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer open.Shutdown()
+				err = join(ctx, t, open.LocalNode().Address())
+				if (err == nil) != allowPlaintext || (context.Cause(ctx) == refused) == allowPlaintext {
+					t.Errorf("joining: %v, with the cause %v; want a link: %t", err, context.Cause(ctx), allowPlaintext)
+				}
+			})
+		}
+	}
 }
 
 func TestAllowPlaintextDoesNotWeakenKey(t *testing.T) {
