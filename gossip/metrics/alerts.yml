@@ -303,10 +303,10 @@ groups:
             are refused. Delete entries, write less, or raise that limit. Oversized keys and values do not count.
 
       - alert: GrapevineTombstonesEvicted
-        # Two busy prefixes take turns in the label, and increase() alone misses events between a node's start and its first scrape.
+        # increase() alone misses events between a node's start and its first scrape.
         expr: >-
           last_over_time(grapevine_tombstone_retention_seconds[10m]) < +Inf
-          and ignoring (prefix) (
+          and (
             increase(grapevine_tombstones_evicted_total[1h]) > 0
             or grapevine_tombstones_evicted_total > 0 and time() - grapevine_start_time_seconds < 3600
             or grapevine_tombstones_evicted_total > 0
@@ -315,12 +315,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has evicted tombstones of {{ or $labels.prefix "*" }} that an absent node may need'
+          summary: '{{ $labels.instance }} has evicted tombstones that an absent node may need'
           description: >-
             A node or a disk that has been absent for more than {{ $value | humanizeDuration }} is too old to return, because
             it can bring deleted keys back. Give it an empty store. To allow for longer absences, raise Limits.Tombstones
             (for gossipd, --max-tombstones) on all nodes. If grapevine_tombstones is well below eight times its limit, raise
-            Limits.Bytes or Limits.Origins instead. In the prefix, "*" stands for any word, or alone for any key.
+            Limits.Bytes or Limits.Origins instead. The node's log names the prefix of the keys.
 
       - alert: GrapevineRetentionExceeded
         expr: >- # increase() alone misses events between a node's start and its first scrape

@@ -475,21 +475,18 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineWritesLimited", job="j", instance="bad"}', value: 1}]
 
-  - name: GrapevineTombstonesEvicted names the prefixes that take turns, and no node whose room is only nearly full
+  - name: GrapevineTombstonesEvicted names no node whose room is only nearly full
     interval: 30s
     input_series:
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad"}', values: '0 1 2 3 4'}
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad"}', values: '+Inf stale'}
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="job:"}', values: '_ 60 stale 60 stale'}
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="task:"}', values: '_ _ 60 stale 60'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad"}', values: '+Inf 60x3'}
       - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good"}', values: '0x4'}
-      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good",prefix="job:"}', values: '60x4'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good"}', values: '60x4'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 2m
         exp_samples:
-          - {labels: 'ALERTS{alertname="GrapevineTombstonesEvicted", alertstate="firing", severity="warning", job="j", instance="bad", prefix="job:"}', value: 1}
-          - {labels: 'ALERTS{alertname="GrapevineTombstonesEvicted", alertstate="firing", severity="warning", job="j", instance="bad", prefix="task:"}', value: 1}
+          - {labels: 'ALERTS{alertname="GrapevineTombstonesEvicted", alertstate="firing", severity="warning", job="j", instance="bad"}', value: 1}
 
   - name: GrapevineTombstonesEvicted
     interval: 1m

@@ -349,8 +349,7 @@ var (
 	roundTrip = describe("round_trip_seconds",
 		"Minimum measured round-trip time to the most distant linked peer. Absent if no round trip has been measured.")
 	retention = describe("tombstone_retention_seconds",
-		"How long a node or a disk may be absent without bringing deleted keys back, normally +Inf. The label is empty unless "+
-			"the tombstones that absent nodes may need nearly fill their room, and then gives the key prefix that is evicted first.", "prefix")
+		"How long a node or a disk may be absent without bringing deleted keys back, normally +Inf.")
 	certificate = describe("certificate_needs_care",
 		"1 if the node's certificate has expired or expires soon, is missing a key usage, or can no longer be read, else 0.")
 	memberStates = describe("members", "Cluster members by state, as seen by this node.", "state")
@@ -439,7 +438,7 @@ func collectStatus(ch chan<- prometheus.Metric, s gossip.Status) {
 	if s.Retention == math.MaxInt64 {
 		seconds = math.Inf(1)
 	}
-	ch <- gauge(retention, seconds, strings.ToValidUTF8(s.BusyPrefix, "\uFFFD")) // an invalid label would panic
+	ch <- gauge(retention, seconds) // without s.BusyPrefix, because anyone may read the metrics
 	incoming, outgoing, longest := 0, 0, time.Duration(0)
 	for _, l := range s.Links {
 		longest = max(longest, l.RoundTrip)

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// TestTombstoneRetention checks that the label names the busy prefix before the first eviction shortens the retention.
+// TestTombstoneRetention checks that the first eviction shortens the retention, and that no label shows a part of a key.
 func TestTombstoneRetention(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Limits.Tombstones = 12 }})
@@ -28,14 +28,14 @@ func TestTombstoneRetention(t *testing.T) {
 			time.Sleep(time.Minute)
 			synctest.Wait()
 		}
-		const calm, busy = `grapevine_tombstone_retention_seconds{prefix=""}`, `grapevine_tombstone_retention_seconds{prefix="job:"}`
+		const retention = "grapevine_tombstone_retention_seconds"
 		full := math.Inf(1)
 		deleteJobs(0, 50)
-		expect(t, c, map[string]float64{calm: full, busy: -1})
+		expect(t, c, map[string]float64{retention: full})
 		deleteJobs(50, 90)
-		expect(t, c, map[string]float64{calm: -1, busy: full, "grapevine_tombstones_evicted_total": 0})
+		expect(t, c, map[string]float64{retention: full, "grapevine_tombstones_evicted_total": 0})
 		deleteJobs(90, 106)
-		expect(t, c, map[string]float64{calm: -1, busy: 180, "grapevine_tombstones_evicted_total": 10})
+		expect(t, c, map[string]float64{retention: 180, "grapevine_tombstones_evicted_total": 10})
 	})
 }
 
