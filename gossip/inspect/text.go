@@ -26,13 +26,13 @@ func truncate(n int, text string, isCut bool) string {
 }
 
 // shortKey formats a key as a single line of about n characters. It elides the middle of a long key, because long
-// keys usually differ at the end. Unlike short, it preserves spaces and escapes tabs and line breaks, so that
-// distinct keys look distinct.
+// keys usually differ at the end. Unlike short, it preserves spaces and escapes tabs, line breaks and
+// backslashes, so that distinct keys look distinct.
 func shortKey(n int, key string) string {
 	if utf8.RuneCountInString(key) > n {
 		key = head(n/2, key) + "…" + tail(n/2-1, key)
 	}
-	return strings.NewReplacer("\n", `\n`, "\t", `\t`).Replace(visible(key))
+	return visible(strings.NewReplacer("\n", `\n`, "\t", `\t`, `\`, `\\`).Replace(key))
 }
 
 // head returns the grapheme clusters that fit into the first n characters of text. A part of a cluster would look like

@@ -51,6 +51,9 @@ func TestOnlyDisguisesAreEscaped(t *testing.T) {
 			{text: "admin\ufe0f", key: `admin\ufe0f`},
 			{text: "admin\u3164", key: `admin\u3164`},
 			{text: "a\u202eb", key: `a\u202eb`, value: `a\u202eb`},
+			{text: `a\u200bb`, key: `a\\u200bb`},
+			{text: `a\nb`, key: `a\\nb`},
+			{text: "a\\\u200bb", key: `a\\\u200bb`},
 		} {
 			add(t, g, c.text, c.text)
 			pass(time.Second)
@@ -61,6 +64,22 @@ func TestOnlyDisguisesAreEscaped(t *testing.T) {
 					t.Errorf("the page of %+q does not have %+q", c.text, want)
 				}
 			}
+		}
+	})
+}
+
+func TestDistinctKeysLookDistinct(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, _ := start(t, net, 1)
+		h := inspect.Handler(g, &inspect.Options{Allow: allowAll})
+		for key, shown := range map[string]string{
+			"a\nb": `a\nb`, `a\nb`: `a\\nb`, "a\tb": `a\tb`, `a\tb`: `a\\tb`,
+		} {
+			add(t, g, key, "v")
+			pass(time.Second)
+			wantCounts(t, h, "/?key="+url.QueryEscape(key), map[string]int{
+				`"exact">` + shown + "</bdi></h3>": 1, `"exact">` + shown + "</bdi></a>": 1, `aria-label="Delete ` + shown + `"`: 1,
+			})
 		}
 	})
 }

@@ -17,6 +17,7 @@ func textCases(link string) []useCase {
 		{key: "kc:1\ufe0f\u20e3"}, {key: "shake:🙂\u200d↔\ufe0f"}, {key: "ℹ\ufe0f"}, {key: "PDF\u200cها"},
 		{key: "🏴\U000e0067\U000e0062\U000e0073\U000e0063\U000e0074\U000e007f"},
 		{key: "ad\u200dmin", shown: `ad\u200dmin`}, {key: "🏴\U000e0068\U000e007f", shown: `🏴\U000e0068\U000e007f`},
+		{key: `ad\u200dmin`, shown: `ad\\u200dmin`}, {key: "a\nb", shown: `a\nb`}, {key: `a\nb`, shown: `a\\nb`},
 	} {
 		if k.shown == "" {
 			k.shown = k.key
