@@ -74,6 +74,20 @@ func checkUse(ctx context.Context, dir, axe string) error {
 			})()`),
 			soon(`q.value == 'item:007 ' && count('#infos tbody tr') == 1 && says('item:007')`),
 		}},
+		{"a proxy's page in place of another entry", []action{
+			write(link, "proxy:old", "v"), write(link, "proxy:new", "v"), desktop, chromedp.Navigate(link + "?q=proxy:&key=proxy:old"),
+			// The response is late enough to postpone the next refresh of the entries, if the page took it for one.
+			script(`const direct = fetch
+				window.fetch = async (address, options) => {
+					if (!String(address).includes('key=proxy%3Anew')) return direct(address, options)
+					window.fetch = (address, options) => (window.retry ??= String(address), direct(address, options))
+					await new Promise(done => setTimeout(done, 500))
+					return new Response('<h1>Please sign in</h1>')
+				}`),
+			click(row("proxy:new") + " a"), soon(`window.retry`), within(0, `!retry.includes('infos=no')`),
+			soon(hasText("#info h3", "proxy:new")), click("#info button[name=delete]"),
+			soon(`!count('` + row("proxy:new") + `') && count('` + row("proxy:old") + `')`),
+		}},
 		{"TTL none", []action{
 			chromedp.Navigate(link), fill("#q", "forever"), click("#write summary"), fill("#write input[name=key]", "forever"),
 			fill("#write input[name=ttl]", "none"), click("#write button"),
