@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
@@ -149,13 +150,16 @@ func TestThirtyNodes(t *testing.T) {
 
 // Most of the new nodes have no link to the node that waits, and must not end its wait by becoming ready.
 func TestNewNodesSurroundAStaleOne(t *testing.T) {
-	liveWith(t, 16, service, "its peer is 20 s late", func(f *fleet) {
+	liveWith(t, 12, hosts, "its peer is 20 s late", func(f *fleet) {
+		f.change(func(s *spec) { s.Configure = func(c *gossip.Config) { c.MaxPeers = 3 } })
+		f.dns.Set("hosts.test", ip(1), ip(2))
 		f.parallel(0, 1)
 		f.pods[0].put(token, "valid", nil)
 		time.Sleep(10 * time.Second)
 		f.stop(0)
 		f.revoke(1)
 		f.stop(1)
+		f.dns.Set("hosts.test", ip(9), ip(10), ip(11), ip(12)) // a stale seed would hold the new nodes back under rule U10
 		early := slices.Delete(f.all(), 1, 2)
 		f.begin(early...)
 		f.watch(20*time.Second, early...)
