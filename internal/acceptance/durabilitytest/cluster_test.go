@@ -113,7 +113,9 @@ func (c *cluster) delete(i int, key string) {
 
 func (c *cluster) stop(nodes ...int) {
 	for _, i := range nodes {
-		c.must(c.Stop(i))
+		if err := c.Stop(i); !errors.Is(err, gossip.ErrTooFewPeers) { // a node that is cut off keeps its writes on its disk
+			c.must(err)
+		}
 	}
 }
 

@@ -141,7 +141,7 @@ func TestGossipCallerRepeatsLostInfos(t *testing.T) {
 		if c.Covered != 1 {
 			t.Errorf("node 3 has the caller's writes up to %d, want 1", c.Covered)
 		}
-		mustStop(t, stop)
+		nodetest.StopUnconfirmed(t, stop)
 		c.Call(t, a, c.Write("k", "2", time.Now()))
 		if c.Covered != 0 {
 			t.Errorf("node 1 has the caller's writes up to %d, want 0 because the first is missing", c.Covered)
@@ -277,6 +277,7 @@ func TestGossipEndsWithContextOrRun(t *testing.T) {
 			t.Errorf("with a context that has ended: %v, want the cause", err)
 		}
 		stop := g.Start(t.Context())
+		nodetest.Must(t, g.SetDraining(true)) // the end of Run would otherwise answer the last request with that change
 		pass(time.Second)
 		c := nodetest.NewCaller(50, 1)
 		c.Call(t, g, c.Request())
