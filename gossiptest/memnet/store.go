@@ -4,15 +4,18 @@ package memnet
 
 import (
 	"context"
-	"errors"
+	"fmt"
 
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 var _ simhook.Machine = (*endpoint)(nil)
 
-var errCrashed = errors.New("memnet: the process has crashed")
+// errCrashed wraps the error that the crashed endpoint returns too. A node that stops may meet either error first, and package
+// gossiptest must recognize the crash in both cases.
+var errCrashed = fmt.Errorf("memnet: the process has crashed: %w", transport.ErrClosed)
 
 // AttachStore implements simhook.Machine.
 func (ep *endpoint) AttachStore(s simhook.Store) storage.Store { return attachedStore{s, ep} }
