@@ -101,8 +101,8 @@
 //   - A fork's choice of gossip targets does not apply to Grapevine; set the node's Zone instead.
 //   - Links use TLS with the keyring's keys, and follow its changes within a second. They are in plaintext only if
 //     one end has no key, and the other end either has no key or has turned off both GossipVerifyIncoming and
-//     GossipVerifyOutgoing. Beyond loopback, the application can use the node of a bridge that accepts plaintext only if
-//     it sets AllowPlaintext; see [Memberlist.Grapevine].
+//     GossipVerifyOutgoing. Beyond loopback, the end with the key also needs AllowPlaintext, and so does an application that
+//     uses the node of a member that accepts plaintext; see [Memberlist.Grapevine].
 //   - Bridges with different labels treat each other as legacy members, even with SkipInboundLabelCheck.
 //   - Config is copied, so changes after Create have no effect, except to Ping and to the contents of the keyring.
 //   - Metadata that is assigned to LocalNode().Meta reaches native members within a second or so.

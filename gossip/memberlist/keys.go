@@ -62,10 +62,13 @@ func newKeys(conf *Config) (k *keys, err error) {
 // secure adds the keys to opts. A link carries data both ways, so it may be in plaintext only if memberlist would both
 // send and accept plaintext. Without keys, memberlist admits everyone on the same port, and so does the bridge. It then
 // carries only what memberlist would, unless the application has accepted the risk; see session.isWithheld.
-func (k *keys) secure(opts *streamtransport.Options) {
+//
+// If needsKey is set, a bridge with a key has no plaintext links at all. A peer that requires the key cannot tell that the
+// bridge would relay its entries over them.
+func (k *keys) secure(opts *streamtransport.Options, needsKey bool) {
 	opts.AllowPlaintext = true
 	if k.ring != nil {
-		opts.TLS, opts.AllowPlaintext = k.ring.TLS(), !k.conf.GossipVerifyIncoming && !k.conf.GossipVerifyOutgoing
+		opts.TLS, opts.AllowPlaintext = k.ring.TLS(), !needsKey && !k.conf.GossipVerifyIncoming && !k.conf.GossipVerifyOutgoing
 	}
 }
 

@@ -120,11 +120,12 @@ func TestBridgeWithoutKeyOnlyWithholdsItsNode(t *testing.T) {
 func TestEntriesDoNotLeakDuringStagedEncryption(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		c := newCluster(s, "bbb", func(m *member) {
-			if m.index == 2 {
-				allowsPlaintext(m) // the stranger
-				return
+			if m.index > 0 {
+				allowsPlaintext(m) // member 1 then relays as the previous release does, and member 2 is the stranger
 			}
-			m.conf.SecretKey, m.conf.GossipVerifyIncoming, m.conf.GossipVerifyOutgoing = key(1), false, m.index == 0
+			if m.index < 2 {
+				m.conf.SecretKey, m.conf.GossipVerifyIncoming, m.conf.GossipVerifyOutgoing = key(1), false, m.index == 0
+			}
 		})
 		s.RunFor(time.Second)
 		stranger := c.App(2).list.Grapevine()
@@ -143,6 +144,39 @@ func TestEntriesDoNotLeakDuringStagedEncryption(t *testing.T) {
 			s.Errorf("a node without the key reads the entry with the error %v, want %v", err, gossip.ErrNotFound)
 		}
 	})
+}
+
+// A member that requires the key links to a bridge in the first stage of turning encryption on, which must not relay its entries.
+func TestOptionalKeyRelaysNoEntries(t *testing.T) {
+	for _, stages := range []string{"nbb", "bbb"} {
+		t.Run(stages, func(t *testing.T) {
+			simulate(t, 1, func(s *gossiptest.Sim) {
+				c := newCluster(s, stages, func(m *member) {
+					if m.index == 2 {
+						allowsPlaintext(m) // the stranger
+						return
+					}
+					m.conf.SecretKey, m.conf.GossipVerifyIncoming, m.conf.GossipVerifyOutgoing = key(1), m.index == 0, m.index == 0
+				})
+				s.RunFor(time.Second)
+				owner, stranger := c.App(0).node, c.App(2).list.Grapevine()
+				if owner == nil {
+					owner = c.App(0).list.Grapevine()
+				}
+				_, err := owner.Join(s.Context(), address(1))
+				if err := errors.Join(err, owner.Put(s.Context(), "secret", []byte("value"), nil)); err != nil {
+					s.Fatal(err)
+				}
+				ctx, cancel := context.WithTimeout(s.Context(), 30*time.Second)
+				defer cancel()
+				_, _ = stranger.Join(ctx, address(1)) // only the entry matters
+				s.RunFor(10 * time.Second)
+				if _, err := stranger.GetInfo("secret"); !errors.Is(err, gossip.ErrNotFound) {
+					s.Errorf("a node without the key reads the entry with the error %v, want %v", err, gossip.ErrNotFound)
+				}
+			})
+		})
+	}
 }
 
 // A logWatcher calls a function for each line of a log.
@@ -232,27 +266,40 @@ func TestAllowPlaintextDoesNotWeakenKey(t *testing.T) {
 	})
 }
 
-// memberlist turns on encryption in three rolling restarts. The bridges must stay linked throughout.
+// memberlist turns on encryption in three rolling restarts. Broadcasts must arrive throughout. The bridges must also stay linked,
+// except that a link between one with the key and one without needs AllowPlaintext.
 func TestStagedEncryption(t *testing.T) {
-	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, "bbb", func(m *member) {
-			if run := m.host.Run(); run > 1 {
-				m.conf.SecretKey, m.conf.GossipVerifyOutgoing, m.conf.GossipVerifyIncoming = key(1), run > 2, run > 3
-			}
+	for _, allowPlaintext := range []bool{false, true} {
+		t.Run(fmt.Sprint("AllowPlaintext=", allowPlaintext), func(t *testing.T) {
+			simulate(t, 1, func(s *gossiptest.Sim) {
+				c := formCluster(s, "bbb", func(m *member) {
+					if allowPlaintext {
+						allowsPlaintext(m)
+					}
+					if run := m.host.Run(); run > 1 {
+						m.conf.SecretKey, m.conf.GossipVerifyOutgoing, m.conf.GossipVerifyIncoming = key(1), run > 2, run > 3
+					}
+				})
+				if !c.isVisible("no secret") {
+					s.Fatal("the test cannot see plaintext")
+				}
+				for i := range 3 * c.Len() {
+					c.Crash(i % c.Len())
+					c.Start(i % c.Len())
+					s.RunFor(10 * time.Second)
+					if allowPlaintext || i >= c.Len()-1 {
+						c.settle(time.Minute)
+					}
+					for _, m := range c.running() {
+						c.wantDelivered(5*time.Second, m.broadcast(fmt.Sprint("step ", i, " from ", m.index)))
+					}
+				}
+				if c.isVisible("top secret") {
+					s.Error("a broadcast was sent in plaintext")
+				}
+			})
 		})
-		if !c.isVisible("no secret") {
-			s.Fatal("the test cannot see plaintext")
-		}
-		for i := range 3 * c.Len() {
-			c.Crash(i % c.Len())
-			c.Start(i % c.Len())
-			s.RunFor(10 * time.Second)
-			c.settle(time.Minute)
-		}
-		if c.isVisible("top secret") {
-			s.Error("a broadcast was sent in plaintext")
-		}
-	})
+	}
 }
 
 func TestRemovedKeyShutsMemberOut(t *testing.T) {
