@@ -117,7 +117,7 @@ func listen(address string, config *tls.Config, advertise string) (*Transport, e
 
 // verifiesClients reports whether a server with the given configuration may reject a client for its certificate.
 func verifiesClients(c *tls.Config) bool {
-	return c.ClientAuth == tls.RequireAndVerifyClientCert || c.GetConfigForClient != nil ||
+	return c.ClientAuth == tls.RequireAndVerifyClientCert && c.ClientCAs != nil || c.GetConfigForClient != nil ||
 		c.ClientAuth != tls.NoClientCert && (c.VerifyConnection != nil || c.VerifyPeerCertificate != nil)
 }
 
@@ -133,12 +133,13 @@ func requireClients(config *tls.Config) *tls.Config {
 		}
 		chosen = cmp.Or(chosen, config).Clone()
 		verifyPeer, verifyConnection := chosen.VerifyPeerCertificate, chosen.VerifyConnection
-		replacesCAs := (verifyPeer != nil || verifyConnection != nil) &&
-			(chosen.ClientAuth == tls.RequestClientCert || chosen.ClientAuth == tls.RequireAnyClientCert)
-		chosen.SessionTicketsDisabled = true // a resumed session would skip VerifyPeerCertificate
+		hasCallback := verifyPeer != nil || verifyConnection != nil
+		replacesCAs := hasCallback && (chosen.ClientAuth == tls.RequestClientCert || chosen.ClientAuth == tls.RequireAnyClientCert)
+		trustsAnyCA := !hasCallback && chosen.ClientCAs == nil // the system's CAs issue certificates to anyone
+		chosen.SessionTicketsDisabled = true                   // a resumed session would skip VerifyPeerCertificate
 		chosen.VerifyConnection = func(s tls.ConnectionState) error {
 			switch {
-			case len(s.PeerCertificates) == 0, len(s.VerifiedChains) == 0 && !replacesCAs:
+			case len(s.PeerCertificates) == 0, len(s.VerifiedChains) == 0 && !replacesCAs, trustsAnyCA:
 				return errors.New("the client has presented no certificate that TLS has verified: set ClientCAs, and tls.RequireAndVerifyClientCert")
 			case verifyConnection != nil:
 				return verifyConnection(s)

@@ -177,9 +177,15 @@ func TestChosenConfigMustVerifyClients(t *testing.T) {
 }
 
 func TestListenNeedsClientCertificates(t *testing.T) {
-	config := newAuthority(t).load(t, "node")
-	config.ClientAuth, config.GetConfigForClient = tls.NoClientCert, nil
-	if _, err := quic.Listen(":0", config, &quic.Options{Advertise: "127.0.0.1:1"}); !errors.Is(err, gossip.ErrConfig) {
-		t.Errorf("Listen on all interfaces = %v, want ErrConfig", err)
+	for name, weaken := range map[string]func(*tls.Config){
+		"no certificates":  func(c *tls.Config) { c.ClientAuth = tls.NoClientCert },
+		"the system's CAs": func(c *tls.Config) { c.ClientCAs = nil },
+	} {
+		config := newAuthority(t).load(t, "node")
+		config.GetConfigForClient = nil
+		weaken(config)
+		if _, err := quic.Listen(":0", config, &quic.Options{Advertise: "127.0.0.1:1"}); !errors.Is(err, gossip.ErrConfig) {
+			t.Errorf("%s: Listen on all interfaces = %v, want ErrConfig", name, err)
+		}
 	}
 }

@@ -94,6 +94,8 @@ func TestTLSMustVerifyClients(t *testing.T) {
 	nodetest.Must(t, err)
 	mutual := ca.Mutual(t, testca.Named("a"))
 	shared := keyring(t, key("a")).TLS()
+	withoutCAs := mutual.Clone()
+	withoutCAs.ClientCAs = nil
 	for _, tt := range []struct {
 		name   string
 		config *tls.Config
@@ -106,6 +108,7 @@ func TestTLSMustVerifyClients(t *testing.T) {
 		{"server only", withClientAuth(mutual, tls.NoClientCert), true},
 		{"optional certificate", withClientAuth(mutual, tls.VerifyClientCertIfGiven), true},
 		{"any certificate", withClientAuth(mutual, tls.RequireAnyClientCert), true},
+		{"the system's CAs", withoutCAs, true},
 		{"LoadTLS, weakened", withClientAuth(loaded, tls.NoClientCert), true},
 	} {
 		for _, e := range entrances(t) {
@@ -183,29 +186,45 @@ func TestCallbacksCannotAdmitUnverifiedClients(t *testing.T) {
 	}
 }
 
-// Package tls does not call VerifyPeerCertificate for a resumed session, whose ticket may be from a server for the public.
+// The ticket of a resumed session may be from a server for the public. Package tls then does not call VerifyPeerCertificate, and
+// reports the chains that the other server has verified.
 func TestResumedSessionIsVerified(t *testing.T) {
-	public := withClientAuth(testca.New(t).Mutual(t, testca.Named("a")), tls.RequireAnyClientCert)
-	public.SetSessionTicketKeys([][32]byte{{1}})
-	pinned := public.Clone()
-	pinned.VerifyPeerCertificate = func([][]byte, [][]*x509.Certificate) error { return errors.New("unknown certificate") }
-	stranger := anyServer(testca.New(t).Issue(t, testca.Named("b")))
-	stranger.ClientSessionCache = tls.NewLRUClientSessionCache(1)
-	client, err := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{TLS: stranger})
-	nodetest.Must(t, err)
-	defer client.Close()
-	dial := func(address string, config *tls.Config) error {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		nodetest.Must(t, err)
-		server, err := streamtransport.Listen("", &streamtransport.Options{Listener: relabeled{l, otherAddr{"tcp", address}}, TLS: config})
-		nodetest.Must(t, err)
-		defer server.Close()
-		_, err = client.Dial(t.Context(), transport.MakeAddr("tcp", l.Addr().String()))
-		return err
-	}
-	nodetest.Must(t, dial("127.0.0.1:7946", public))
-	if err := dial("192.0.2.1:7946", pinned); !errors.Is(err, transport.ErrUnauthorized) {
-		t.Errorf("Dial with the ticket of another server = %v, want ErrUnauthorized", err)
+	ca := testca.New(t)
+	refusal := errors.New("unknown certificate")
+	for _, publicAuth := range []tls.ClientAuthType{tls.RequireAnyClientCert, tls.RequireAndVerifyClientCert} {
+		for _, ownAuth := range []tls.ClientAuthType{tls.RequireAnyClientCert, tls.RequireAndVerifyClientCert} {
+			for callback, pin := range map[string]func(*tls.Config){
+				"VerifyPeerCertificate": func(c *tls.Config) {
+					c.VerifyPeerCertificate = func([][]byte, [][]*x509.Certificate) error { return refusal }
+				},
+				"VerifyConnection": func(c *tls.Config) { c.VerifyConnection = func(tls.ConnectionState) error { return refusal } },
+			} {
+				t.Run(publicAuth.String()+"/"+ownAuth.String()+"/"+callback, func(t *testing.T) {
+					public := withClientAuth(ca.Mutual(t, testca.Named("a")), publicAuth)
+					public.SetSessionTicketKeys([][32]byte{{1}})
+					pinned := withClientAuth(public, ownAuth)
+					pin(pinned)
+					stranger := anyServer(ca.Issue(t, testca.Named("b")))
+					stranger.ClientSessionCache = tls.NewLRUClientSessionCache(1)
+					client, err := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{TLS: stranger})
+					nodetest.Must(t, err)
+					defer client.Close()
+					dial := func(address string, config *tls.Config) error {
+						l, err := net.Listen("tcp", "127.0.0.1:0")
+						nodetest.Must(t, err)
+						server, err := streamtransport.Listen("", &streamtransport.Options{Listener: relabeled{l, otherAddr{"tcp", address}}, TLS: config})
+						nodetest.Must(t, err)
+						defer server.Close()
+						_, err = client.Dial(t.Context(), transport.MakeAddr("tcp", l.Addr().String()))
+						return err
+					}
+					nodetest.Must(t, dial("127.0.0.1:7946", public))
+					if err := dial("192.0.2.1:7946", pinned); !errors.Is(err, transport.ErrUnauthorized) {
+						t.Errorf("Dial with the ticket of another server = %v, want ErrUnauthorized", err)
+					}
+				})
+			}
+		}
 	}
 }
 

@@ -43,8 +43,8 @@ func CheckClients(config *tls.Config, pkg string) error {
 // mayVerifyClients reports whether a server with the given configuration is meant to verify its clients.
 func mayVerifyClients(c *tls.Config) bool {
 	_, isLoaded := c.ClientSessionCache.(loaded) // AcceptTLS then uses the fields of c, despite GetConfigForClient
-	return c.ClientAuth == tls.RequireAndVerifyClientCert || c.ClientAuth != tls.NoClientCert && hasCallback(c) ||
-		c.GetConfigForClient != nil && !isLoaded
+	return c.ClientAuth == tls.RequireAndVerifyClientCert && c.ClientCAs != nil ||
+		c.ClientAuth != tls.NoClientCert && hasCallback(c) || c.GetConfigForClient != nil && !isLoaded
 }
 
 func hasCallback(c *tls.Config) bool {
@@ -91,7 +91,8 @@ func VerifyClient(state *tls.ConnectionState, own *tls.Config) error {
 }
 
 // RequireClients returns a configuration like config, in which every handshake must pass [VerifyClient], whichever
-// configuration GetConfigForClient chooses. A client that is refused gets a TLS alert.
+// configuration GetConfigForClient chooses. The system's CAs alone do not count, because they issue certificates to anyone. A
+// client that is refused gets a TLS alert.
 func RequireClients(config *tls.Config) *tls.Config {
 	c := config.Clone()
 	c.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
@@ -104,11 +105,17 @@ func RequireClients(config *tls.Config) *tls.Config {
 			own = cmp.Or(forClient, config)
 		}
 		chosen := own.Clone()
+		// A ticket may be from another server with the same ticket keys. The resumed session would have the chains that this
+		// other server has verified, and would skip VerifyPeerCertificate.
+		chosen.SessionTicketsDisabled = true
 		if verifiesByCallback(own) { // VerifyClient calls them
 			chosen.VerifyPeerCertificate, chosen.VerifyConnection = nil, nil
 		}
 		next := chosen.VerifyConnection
 		chosen.VerifyConnection = func(state tls.ConnectionState) error {
+			if own.ClientCAs == nil && !hasCallback(own) {
+				return errUnverified
+			}
 			if err := VerifyClient(&state, own); err != nil || next == nil {
 				return err
 			}
