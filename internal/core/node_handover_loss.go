@@ -71,7 +71,7 @@ func (d *departure) assess() {
 	default:
 		h.risk = NoAnswer
 		if d.areOthersGone() {
-			h.excusedAt = d.commonAt
+			h.excusedAt = min(d.commonAt, d.firstFailure())
 		}
 	}
 }
@@ -85,7 +85,7 @@ func (d *departure) lacksSuccessor() bool {
 // seeds. That is how a crash of all other members looks.
 //
 // It is no proof, because a firewall or a sidecar refuses connections too, and DNS may omit the nodes behind a partition. It therefore
-// excuses only the writes that a peer has received. If the others are running after all, they have those writes.
+// excuses only the writes that a peer has received before any member failed. If the others are running after all, they have those writes.
 func (d *departure) areOthersGone() bool {
 	if d.commonAt == 0 || len(d.dialOnly.all) > 0 || d.anyRemains() {
 		return false
@@ -94,6 +94,17 @@ func (d *departure) areOthersGone() bool {
 	h := d.leaving
 	mayRun := func(a wire.Addr) bool { return h.mayRunAt(a) && !d.overlay.IsDelisted(a) }
 	return len(h.absent) > 0 && !slices.ContainsFunc(h.absent, mayRun)
+}
+
+// firstFailure returns a monotonic time at which all members were still in reach, apart from those that have stopped in good order.
+func (d *departure) firstFailure() int64 {
+	at := d.now.Mono
+	for m := range d.overlay.MembersAfter(d.node) {
+		if rec := d.suspicions.descriptorRecord(m.Node); rec != nil && !descriptorOf(rec).GetDraining() {
+			at = min(at, d.suspicions.suspectedAt(rec)-noticePings*d.cfg.Timers.Ping)
+		}
+	}
+	return at
 }
 
 // answersForAny reports whether the node answers for a write: one of its own, or one of a writer that is gone or going. A writer that

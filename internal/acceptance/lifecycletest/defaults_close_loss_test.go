@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -241,6 +243,90 @@ func TestLoneNodeStopsQuietlyAtAnyTime(t *testing.T) {
 			if err := stop(); err != nil {
 				s.Errorf("stop %d = %v, want nil", i, err)
 			}
+		}
+	})
+}
+
+// joinerOfA returns the settings of a node "b" with the seed "a".
+func (s *site) joinerOfA() gossip.Config {
+	return gossip.Config{
+		ClusterID: "shop", Name: "b", Transport: s.network.Listen("b"),
+		Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "a"))},
+	}
+}
+
+// A call that is made while the store is loading reaches the core before the node's descriptor does.
+func TestLeaveBeforeTheDescriptorHandsOverOrReports(t *testing.T) {
+	for _, isCutOff := range []bool{false, true} {
+		onSite(t, func(s *site) {
+			a := s.plain("a")
+			cfg := s.joinerOfA()
+			cfg.Store = slowToLoad(6 * time.Second) // Start waits for five
+			want, wantErr := 1, error(nil)
+			if isCutOff {
+				s.isolate("b")
+				want, wantErr = 0, gossip.ErrTooFewPeers
+			}
+			g := nodetest.New(s.T, cfg)
+			defer g.Start(context.Background())()
+			s.must(g.AddInfo("order:1", nil, 0))
+			if _, err := g.Leave(s.Context()); !errors.Is(err, wantErr) || countOrders(a) != want {
+				s.Errorf("cut off %t: Leave = %v, and %d orders have arrived; want %v and %d", isCutOff, err, countOrders(a), wantErr, want)
+			}
+		})
+	}
+}
+
+// slowToLoad returns an empty store that answers no read for the given time.
+func slowToLoad(d time.Duration) storage.Store {
+	memory, end := new(storage.Memory), time.Now().Add(d)
+	return &gossipfake.Store{Base: memory, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		select {
+		case <-time.After(time.Until(end)):
+		case <-ctx.Done():
+		}
+		return memory.Get(ctx, key)
+	}}
+}
+
+// AddInfo has returned nil, so only the stop can report that the node has dropped the write.
+func TestStopWhileTheStoreLoadsReportsDroppedWrites(t *testing.T) {
+	for name, tt := range map[string]struct {
+		write func(*gossip.Gossip) error
+		want  error
+	}{
+		"AddInfo":     {func(g *gossip.Gossip) error { return g.AddInfo("order:1", nil, 0) }, gossip.ErrTooFewPeers},
+		"SetDraining": {func(g *gossip.Gossip) error { return g.SetDraining(true) }, nil},
+	} {
+		onSite(t, func(s *site) {
+			s.plain("a")
+			cfg := s.joinerOfA()
+			cfg.Store = slowToLoad(time.Minute)
+			g := nodetest.New(s.T, cfg)
+			stop := g.Start(context.Background())
+			s.must(tt.write(g))
+			if err := stop(); !errors.Is(err, tt.want) {
+				s.Errorf("stop after %s = %v, want %v", name, err, tt.want)
+			}
+		})
+	}
+}
+
+// A fake clock need not implement clock.Manual. No handover can end while it stands still.
+func TestRunReportsNoLossWhileAFakeClockStandsStill(t *testing.T) {
+	onSite(t, func(s *site) {
+		a, manual := s.plain("a"), gossiptest.NewClock(time.Now())
+		cfg := s.joinerOfA()
+		cfg.Clock = struct{ clock.Clock }{manual}
+		g := nodetest.New(s.T, cfg)
+		stop := g.Start(context.Background())
+		s.must(g.AddInfo("order:1", nil, 0))
+		for range 300 {
+			time.Sleep(10 * time.Millisecond)
+			manual.Advance(10 * time.Millisecond)
+		}
+		if err := stop(); err != nil || countOrders(a) != 1 {
+			s.Errorf("stop = %v, and %d orders have arrived; want nil and 1", err, countOrders(a))
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -116,10 +117,9 @@ func TestOrdinaryStops(t *testing.T) {
 			table.live(kind, order.name, func(f *fleet, c stopCall) {
 				f.found()
 				for _, group := range order.groups {
-					// The silent address of a first node may have a new process that is ready and empty. A node from gossip.New
-					// does not say that it has no seeds, so it counts only as a seed that has left, and not if it has stopped.
+					// The silent address of a first node may have a new process that is ready and empty.
 					want := noReport
-					if kind == first && order.name == "in order" && group[0] == 2 && c.name != "Gossip.Stop" && c.name != "Gossip.Run" {
+					if kind == first && order.name == "in order" && group[0] == 2 {
 						want = mayBeGone
 					}
 					f.pods[group[0]].put(orderKey, "paid", nil)
@@ -243,6 +243,31 @@ func TestLosses(t *testing.T) {
 		restartAlone(f)
 		lose(f, c, mayBeGone)
 	})
+	for _, name := range []string{"Gossip.Stop", "Gossip.Run"} {
+		ended := stopCalls[slices.IndexFunc(stopCalls, func(c stopCall) bool { return c.name == name })]
+		table.live(fixed, "the others have ended with "+name+", and one is back, bootstrapped and cut off", func(f *fleet, c stopCall) {
+			bare(&f.specs[1])
+			bare(&f.specs[2])
+			f.found()
+			f.wantStop(ended, noReport, 2, 1)
+			restartAlone(f)
+			lose(f, c, mayBeGone)
+		})
+	}
+	for _, delay := range []time.Duration{0, time.Minute} {
+		table.live(fixed, fmt.Sprint("a firewall has rejected node 1 for ", delay, ", and node 2 gets the write and crashes"), func(f *fleet, c stopCall) {
+			f.found()
+			f.pods[1].cut()
+			f.pods[1].isRejected.Store(true)
+			f.pods[1].isCutOff.Store(false)
+			time.Sleep(delay)
+			f.pods[0].put(orderKey, "paid", nil)
+			time.Sleep(time.Minute)
+			f.crash(2)
+			time.Sleep(time.Minute)
+			wantLoss(f, c, orderKey, mayBeGone)
+		})
+	}
 	table.live(names, "the others have left, and one is back in DNS, bootstrapped and cut off", func(f *fleet, c stopCall) {
 		f.found()
 		f.stop(2, 1)

@@ -159,7 +159,7 @@ func TestStopBeforeStoreAnswersDropsCommands(t *testing.T) {
 			}
 		})
 		pass(10 * time.Millisecond)
-		mustStop(t, stop)
+		nodetest.StopUnconfirmed(t, stop)
 		wg.Wait()
 		if got := g.Stats().CommandsDropped; got != 2 {
 			t.Errorf("Stats counts %d dropped commands, want 2", got)
