@@ -118,7 +118,7 @@ func startNode(ctx context.Context, natsURL, name string, store storage.Store, l
 		if err := withdraw(); err != nil {
 			logger.Warn("the address remains until it expires", "self_name", name, "err", err)
 		}
-		return stopNode() // a service would first call g.Shutdown, to hand over its last writes
+		return stopNode() // a service would first call g.Shutdown, to finish its calls and leave the cluster
 	}
 	return &node{Gossip: g, name: name, stop: stop}, nil
 }
