@@ -9,8 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// This file decides whether a node that stops may take writes with it (rule H6). The decision depends neither on the call that
-// stops the node, nor on whether the node persists the writes, because a deploy may never read its store again.
+// This file decides whether a node that stops may take writes with it (rule H6). The decision does not depend on the call that
+// stops the node. That the node persists a write is no excuse in itself, because a deploy may never read its store again.
 
 // A Loss is the reason why the nodes that keep running may be missing writes of a node that stops.
 type Loss uint8
@@ -24,7 +24,8 @@ const (
 )
 
 // Loss returns the outcome of the handover, or the outcome that it would have if it ended now. It returns NoLoss before OpLeave.
-func (c *Core) Loss() Loss {
+// The function isStored reports whether the node persists a key.
+func (c *Core) Loss(isStored func(key string) bool) Loss {
 	d := &c.departure
 	h := cmp.Or(d.leaving, d.ended)
 	if h == nil {
@@ -33,10 +34,11 @@ func (c *Core) Loss() Loss {
 	if h == d.leaving {
 		d.assess()
 	}
+	isExcused := func(rec *Record) bool { return h.excusedAt != 0 && rec.Taken < h.excusedAt && isStored(rec.Key()) }
 	switch {
 	case h.isSafe && c.omitsRestored():
 		return NotRepublished
-	case h.risk != NoLoss && (c.omitsRestored() || d.answersForAny(h, max(h.sharedAt, h.excusedAt))):
+	case h.risk != NoLoss && (c.omitsRestored() || d.holdsAny(func(rec *Record) bool { return !isExcused(rec) && d.answersFor(h, rec) })):
 		return h.risk
 	}
 	return NoLoss
@@ -47,7 +49,7 @@ func (c *Core) Loss() Loss {
 func (c *Core) HasLastCopies() bool {
 	d := &c.departure
 	h := cmp.Or(d.leaving, d.ended, new(handover))
-	return c.omitsRestored() || !h.isSafe && d.answersForAny(h, h.sharedAt)
+	return c.omitsRestored() || !h.isSafe && d.holdsAny(func(rec *Record) bool { return d.answersFor(h, rec) })
 }
 
 // omitsRestored reports whether the node has entries from its disk that it has neither republished nor received from a peer. No
@@ -86,6 +88,7 @@ func (d *departure) lacksSuccessor() bool {
 //
 // It is no proof, because a firewall or a sidecar refuses connections too, and DNS may omit the nodes behind a partition. It therefore
 // excuses only the writes that a peer has received before any member failed. If the others are running after all, they have those writes.
+// If they have crashed, their copies may be gone, so the node must also have stored the writes.
 func (d *departure) areOthersGone() bool {
 	if d.commonAt == 0 || len(d.dialOnly.all) > 0 || d.anyRemains() {
 		return false
@@ -107,14 +110,11 @@ func (d *departure) firstFailure() int64 {
 	return at
 }
 
-// answersForAny reports whether the node answers for a write: one of its own, or one of a writer that is gone or going. A writer that
-// is merely out of reach still holds its writes, and answers for them when it stops. The writes that the node took before
-// the monotonic time sharedAt do not count, unless that is 0.
-func (d *departure) answersForAny(h *handover, sharedAt int64) bool {
-	return d.holdsAny(func(rec *Record) bool {
-		isShared := sharedAt != 0 && rec.Taken < sharedAt
-		return !isShared && !d.isHeldByWriter(h, rec)
-	})
+// answersFor reports whether the node answers for rec: a write of its own, or one of a writer that is gone or going. A writer that
+// is merely out of reach still holds its writes, and answers for them when it stops.
+func (d *departure) answersFor(h *handover, rec *Record) bool {
+	isShared := h.sharedAt != 0 && rec.Taken < h.sharedAt
+	return !isShared && !d.isHeldByWriter(h, rec)
 }
 
 // holdsAny reports whether the node holds a write of an application for which the function returns true. The writes that

@@ -153,7 +153,11 @@ func TestStopsAfterACrash(t *testing.T) {
 			f.found()
 			f.crash(1, 2)
 			time.Sleep(2 * time.Minute)
-			f.wantStop(c, noReport, 0)
+			want := noReport
+			if f.specs[0].disk == nil { // the survivor has the last copy
+				want = mayBeGone
+			}
+			f.wantStop(c, want, 0)
 		})
 		table.live(kind, "writes", func(f *fleet, c stopCall) {
 			f.found()

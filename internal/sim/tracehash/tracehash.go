@@ -6,6 +6,8 @@
 package tracehash
 
 import (
+	"slices"
+
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -30,8 +32,8 @@ func Step(h uint64, node int, epoch int64, now core.Now, in *core.Input, raw []b
 }
 
 func mixInput(h uint64, in *core.Input) uint64 {
-	h = mix(h, pack(in.Kind, in.Reason)|flags(in.IsHeld, in.IsLocal, in.IsVacant, in.More, in.IsPartial)<<16|uint64(in.Others)<<8, pack(in.Link, in.Dial), in.Incarnation)
-	for _, a := range in.Addrs {
+	h = mix(h, pack(in.Kind, in.Reason)|flags(in.CannotStore, in.IsHeld, in.IsLocal, in.IsVacant, in.More, in.IsPartial)<<16|uint64(in.Others)<<8, pack(in.Link, in.Dial), in.Incarnation)
+	for _, a := range slices.Concat(in.Addrs, in.Unlisted) {
 		h = mixAddr(h, a)
 	}
 	for _, host := range in.Hosts {
