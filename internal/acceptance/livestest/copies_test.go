@@ -37,6 +37,31 @@ func TestCopiedStoreWithOtherSeeds(t *testing.T) {
 	})
 }
 
+// The copy keeps the descriptors of the original's members. They must not lead it there once it has stored peers of its own.
+func TestPreparedCopyRestarts(t *testing.T) {
+	for name, change := range map[string]func(*spec){"bootstrapped": bootstrapped, "not bootstrapped": func(*spec) {}} {
+		live(t, fixed, name, func(f *fleet) {
+			f.found()
+			f.stop(0)
+			staging := spec{Name: "web-0", Seeds: []string{ip(50)}, ip: ip(50), disk: f.copyDisk(0)}
+			f.must(staging.disk.Delete(f.t.Context(), "gossip.peers"))
+			first := staging
+			change(&first)
+			copied, other := f.launch(first), f.launch(spec{Name: "other", Seeds: staging.Seeds, ip: ip(51)})
+			time.Sleep(2 * time.Second)
+			copied.kill()
+			other.kill()
+			other.vanish()
+
+			copied = f.start(staging)
+			time.Sleep(time.Minute)
+			if links := copied.Status().Links; len(links) != 0 {
+				f.t.Errorf("the copy has the links %v, want none", links)
+			}
+		})
+	}
+}
+
 // Staging starts from a copy of a disk of production, with seeds that lead to no other node. Its stored peers lead it to
 // production, where it must not stay.
 func TestCopyOfRunningNodeStops(t *testing.T) {

@@ -67,6 +67,34 @@ func TestGivingUp(t *testing.T) {
 	}
 }
 
+// The new node misses no member itself. Losing its links for a moment must not make it vouch for the others.
+func TestGivingUpOutlastsLinks(t *testing.T) {
+	for name, disturb := range map[string]func(f *fleet){
+		"the new node is cut off": func(f *fleet) {
+			f.pods[2].cut()
+			time.Sleep(2 * time.Second)
+			f.pods[2].heal()
+		},
+		"its peer restarts": func(f *fleet) {
+			f.stop(0)
+			f.ordered(0)
+		},
+	} {
+		live(t, first, name, func(f *fleet) {
+			f.parallel(0, 1)
+			time.Sleep(20 * time.Second)
+			f.crash(0, 1)
+			f.ordered(0, 2)
+			disturb(f)
+			time.Sleep(time.Minute)
+			f.wantPartitioned(true, 0, 2)
+			f.ordered(1)
+			time.Sleep(2 * time.Second)
+			f.wantPartitioned(false, 0, 1, 2)
+		})
+	}
+}
+
 // A member that has crashed for good is missing at every later restart, which must not matter beside a ready peer.
 func TestMissingMemberBesideReadyPeer(t *testing.T) {
 	live(t, service, "rolling restart", func(f *fleet) {

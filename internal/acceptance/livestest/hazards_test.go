@@ -168,6 +168,23 @@ func TestNewNodesSurroundAStaleOne(t *testing.T) {
 	})
 }
 
+// The only member that still runs is no seed, and most of the nodes have had no link to it.
+func TestSurvivorIsNoFormerPeer(t *testing.T) {
+	const size = 14
+	liveWith(t, size, first, "each of the others returns alone", func(f *fleet) {
+		f.found()
+		time.Sleep(time.Minute)
+		others := f.all()[:size-1]
+		f.crash(others...)
+		f.revoke(size - 1)
+		for _, i := range sample(6, others...) {
+			time.Sleep(5 * time.Minute) // the survivor backs off
+			f.ordered(i)
+			f.crash(i)
+		}
+	})
+}
+
 // TestMoreHazards has lives in which a newer replica is in reach after at most 20 s, so no node may be ready with the token.
 func TestMoreHazards(t *testing.T) {
 	const delay = 20 * time.Second

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -31,6 +32,42 @@ func TestFirstNodeAsksItsFormerPeers(t *testing.T) {
 			})
 		}
 	}
+}
+
+// The second for the former peers begins when the node can dial them.
+func TestFirstNodeWithASlowDisk(t *testing.T) {
+	liveWith(t, 2, first, "it has stopped last, and the other node runs", func(f *fleet) {
+		f.found()
+		f.stop(1, 0)
+		bootstrapped(&f.specs[1])
+		f.ordered(1)
+		f.revoke(1)
+		time.Sleep(time.Minute)
+		disk := f.specs[0].disk
+		f.specs[0].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+			time.Sleep(1200 * time.Millisecond)
+			return disk.Put(ctx, key, value)
+		}}
+		f.ordered(0)
+	})
+}
+
+func TestBootstrapWhileTheFirstNodeCatchesUp(t *testing.T) {
+	liveWith(t, 2, first, "the link is slow", func(f *fleet) {
+		const keys = 20
+		f.missRevocation()
+		for i := range keys {
+			f.pods[1].put(fmt.Sprint("key:", i), strings.Repeat("x", 10_000), nil)
+		}
+		f.specs[0].rate = 20_000
+		f.begin(0)
+		time.Sleep(2 * time.Second)
+		f.must(f.pods[0].early.Load().Bootstrap())
+		f.await(0)
+		if last := fmt.Sprint("key:", keys-1); f.pods[0].get(last) == "" {
+			f.t.Errorf("the node was ready without %s, want it to finish catching up", last)
+		}
+	})
 }
 
 // Both nodes crash during the first join of node 1. It returns first, and for half a minute the service lists no other pod.
