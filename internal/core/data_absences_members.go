@@ -47,7 +47,7 @@ func (w *witness) start(remembered uint64) {
 		w.absences.raiseFloor(f.Absences.Floor)
 		for _, x := range f.Absences.List {
 			if x.HasEnded {
-				w.returns.stored = append(w.returns.stored, x)
+				w.returns.stored = append(w.returns.stored, x.Incarnation)
 			} else {
 				w.absences.merge(x)
 			}
@@ -123,7 +123,7 @@ func (w *witness) described(id uint64, rec, old *Record) {
 	switch {
 	case !wasLive && !isLive:
 		w.doubt() // as for the suspicion of an unknown member
-	case !wasLive, id == w.node && old.Incarnation >= w.returns.firstInc: // this process is never absent to itself
+	case !wasLive, id == w.node && slices.Contains(w.returns.own, old.Incarnation): // this process is never absent to itself
 	case isDeparture(rec) && isSameRun(old) && capsOf(old).Has(wire.CapAbsences|wire.CapVolatile):
 		run := wire.Run{Node: id, Incarnation: old.Incarnation}
 		w.absences.merge(wire.Absence{Run: run, To: rec.Stamp().Wall, IsFinal: true})

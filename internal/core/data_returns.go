@@ -21,30 +21,35 @@ type returns struct {
 	restorer *restorer
 	pings    *pings
 
-	// stored lists the latest processes that have used this node's store. Each had the incarnations from Incarnation to To.
-	stored []wire.Absence
+	// These fields list the latest incarnations that have used this node's store, in earlier processes and in this one. They are not
+	// ranges, because a process whose clock is behind raises its incarnation past the runs on other disks.
+	stored, own []uint64
 
-	firstInc uint64         // the first incarnation of this process
 	behindAt int64          // the monotonic time at which a check last found that the node may be missing deletions
 	flushing []wire.Absence // the absences that the pending InFlushed ends
 }
 
-// maxStoredRuns is the number of earlier processes that a store remembers.
+// maxStoredRuns is the number of incarnations that a store remembers.
 const maxStoredRuns = 64
 
-// runsOfStore returns the value of r.stored for the next process. HasEnded tells its elements from the stored absences.
-func (r *returns) runsOfStore() []wire.Absence {
-	own := wire.Absence{Run: wire.Run{Node: r.node, Incarnation: max(r.firstInc, 1)}, To: int64(r.inc), HasEnded: true}
-	return append(slices.Clone(r.stored[max(len(r.stored)-maxStoredRuns+1, 0):]), own)
+func latestRuns(incs []uint64) []uint64 { return incs[max(len(incs)-maxStoredRuns, 0):] }
+
+// noteIncarnation records a new incarnation of this process.
+func (r *returns) noteIncarnation() { r.own = latestRuns(append(r.own, r.inc)) }
+
+// runsOfStore returns the stored form of r.stored for the next process. HasEnded tells its elements from the stored absences.
+func (r *returns) runsOfStore() (runs []wire.Absence) {
+	for _, inc := range latestRuns(slices.Concat(r.stored, r.own)) {
+		runs = append(runs, wire.Absence{Run: wire.Run{Node: r.node, Incarnation: inc}, To: int64(inc), HasEnded: true})
+	}
+	return runs
 }
 
 // hasDataOf reports whether this node has all that is left of the data of x, a run of its own ID. Otherwise that run had another
 // disk, which may yet return, or none. A run without a disk may still be running behind a partition, or may have been the last to know of
 // another absence.
 func (r *returns) hasDataOf(x *wire.Absence) bool {
-	return x.Incarnation >= r.firstInc || slices.ContainsFunc(r.stored, func(y wire.Absence) bool {
-		return y.Incarnation <= x.Incarnation && x.Incarnation <= uint64(y.To)
-	})
+	return slices.Contains(r.own, x.Incarnation) || slices.Contains(r.stored, x.Incarnation)
 }
 
 // isBehind reports whether the node has a reason to think that it is missing deletions.

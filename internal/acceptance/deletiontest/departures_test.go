@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // settling is enough time for a member that has returned to end its absence, and for all nodes to clear their marks.
@@ -385,4 +386,37 @@ func TestRunOnAnotherDiskStaysAbsent(t *testing.T) {
 			w.wantDeleted(a, second)
 		})
 	}
+}
+
+// TestRunWithALaterClockStaysAbsent restarts the first disk with a clock that is behind the start of the run on the second. The node
+// must then raise its incarnation above that run, which still is not one of its own.
+func TestRunWithALaterClockStaysAbsent(t *testing.T) {
+	inWorld(t, smallBudget, func(w *world) {
+		a, first, second := w.pod("a"), w.pod("c"), w.pod("c2")
+		sameID := func(c *gossip.Config) { c.NodeID = 7 }
+		first.configure, second.configure = sameID, sameID
+		w.start(a, first)
+		time.Sleep(settling)
+		w.stop(first)
+		w.start(second)
+		time.Sleep(settling)
+		a.put(revoked)
+		time.Sleep(5 * time.Second)
+		w.stop(second)
+
+		first.configure = func(c *gossip.Config) { c.NodeID, c.Clock = 7, nodetest.AheadClock{By: -time.Hour} }
+		w.start(first)
+		time.Sleep(settling)
+		w.stop(first)
+		first.configure = sameID
+		w.start(first)
+		time.Sleep(settling)
+
+		a.delete(revoked)
+		time.Sleep(time.Minute)
+		a.overflow()
+		w.stop(first)
+		w.start(second)
+		w.wantDeleted(a, second)
+	})
 }
