@@ -169,6 +169,39 @@ func TestStopsAfterACrash(t *testing.T) {
 	}
 }
 
+// The survivor has the last copy of a write that its store has failed to take. These calls do not return the error of the store itself.
+func TestStopsAfterACrashWithABadDisk(t *testing.T) {
+	for name, fault := range map[string]func(context.Context) error{
+		"full": func(context.Context) error { return syscall.ENOSPC },
+		"hung": func(ctx context.Context) error {
+			<-ctx.Done()
+			return ctx.Err()
+		},
+	} {
+		for _, call := range sample(1, "Gossip.Shutdown", "Gossip.Stop", "Gossip.Leave") {
+			c := stopCalls[slices.IndexFunc(stopCalls, func(c stopCall) bool { return c.name == call })]
+			live(t, fixed, name+", "+call, func(f *fleet) {
+				f.change(bare)
+				var isBad atomic.Bool
+				disk := f.specs[0].disk
+				f.specs[0].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+					if isBad.Load() {
+						return fault(ctx)
+					}
+					return disk.Put(ctx, key, value)
+				}}
+				f.found()
+				isBad.Store(true)
+				f.pods[0].put(orderKey, "paid", nil)
+				time.Sleep(time.Minute)
+				f.crash(1, 2)
+				time.Sleep(2 * time.Minute)
+				f.wantStop(c, mayBeGone, 0)
+			})
+		}
+	}
+}
+
 // TestLosses ends node 0 while the ready node 1 lacks one of its writes.
 func TestLosses(t *testing.T) {
 	wantLoss := func(f *fleet, c stopCall, key, want string) {
