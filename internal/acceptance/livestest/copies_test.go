@@ -62,6 +62,28 @@ func TestPreparedCopyRestarts(t *testing.T) {
 	}
 }
 
+// The copy stores a peer of its own at its first link, and then waits beside that peer for the members of the original cluster.
+func TestPreparedCopyWaits(t *testing.T) {
+	for _, isPeerCopied := range []bool{false, true} {
+		live(t, fixed, fmt.Sprint("its peer is a copy too: ", isPeerCopied), func(f *fleet) {
+			f.found()
+			f.stop(0, 1)
+			for i := range 2 {
+				staging := spec{Name: f.specs[i].Name, Seeds: []string{ip(50), ip(51)}, ip: ip(50 + i)}
+				if i == 0 || isPeerCopied {
+					staging.disk = f.copyDisk(i)
+					f.must(staging.disk.Delete(f.t.Context(), "gossip.peers"))
+				}
+				f.launch(staging)
+			}
+			time.Sleep(time.Minute)
+			if links := f.pods[2].Status().Links; len(links) != 0 {
+				f.t.Errorf("the original cluster has the links %v, want none", links)
+			}
+		})
+	}
+}
+
 // Staging starts from a copy of a disk of production, with seeds that lead to no other node. Its stored peers lead it to
 // production, where it must not stay.
 func TestCopyOfRunningNodeStops(t *testing.T) {
