@@ -78,7 +78,7 @@ func Example_plugins() {
 	err = g.Put(t.Context(), "order:8", []byte("open"), &gossip.WriteOptions{Stored: true})
 	fmt.Println("put:", err)
 	fmt.Println("persisted:", isPersisted.Load())
-	fmt.Println("stop:", stop())
+	fmt.Println("undelivered:", errors.Is(stop(), gossip.ErrTooFewPeers)) // the seed has never answered
 
 	t.end() // fails the test if Resolve, Dial or Close has not been called
 	fmt.Println("failed:", t.failed)
@@ -86,6 +86,6 @@ func Example_plugins() {
 	// put: <nil>
 	// put: <nil>
 	// persisted: true
-	// stop: <nil>
+	// undelivered: true
 	// failed: false
 }

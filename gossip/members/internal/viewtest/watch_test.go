@@ -142,7 +142,7 @@ func TestWatchEnds(t *testing.T) {
 		synctest.Wait()
 		c.nodes[0].Stop()
 		synctest.Wait()
-		got, want := []string{<-ended, <-ended}, []string{"cancelled", "stopped after 2"}
+		got, want := []string{<-ended, <-ended}, []string{"cancelled", "stopped after 3"} // both members, and that the node is draining
 		if !slices.Equal(got, want) {
 			t.Errorf("watches ended: %q, want %q", got, want)
 		}
