@@ -111,9 +111,10 @@ func (b *bridge) stopNode() error {
 }
 
 // logLoss logs err if it is the first to report that the node's writes may be lost. The bridge cannot return that error, because
-// serf abandons its own departure if Leave fails.
+// serf abandons its own departure if Leave fails. A node that only carries broadcasts has nothing to report, and gets too
+// little time to find out whether it is the last one.
 func (b *bridge) logLoss(err error) {
-	if errors.Is(err, gossip.ErrTooFewPeers) && !b.hasLoggedLoss.Swap(true) {
+	if errors.Is(err, gossip.ErrTooFewPeers) && b.needsNode() && !b.hasLoggedLoss.Swap(true) {
 		b.log.warn("the handover has failed: %v", err)
 	}
 }

@@ -23,8 +23,8 @@ func TestRestartFromDisk(t *testing.T) {
 		leaves := f.countLeaves(0, "chat:")
 		for i := 2; i < 5; i++ {
 			f.Crash(i)
-			f.inject(fault.Fault{Kind: fault.Partition, Nodes: []int{i}, For: 10 * time.Second})
-			f.Start(i)
+			f.inject(fault.Fault{Kind: fault.Partition, Nodes: []int{i}, For: 31 * time.Second})
+			f.Start(i) // waits 25 s for the former members
 			f.wantCount(5*time.Second, "chat:", 0, i)
 			f.wantCount(2*detection, "chat:", 100)
 		}

@@ -32,7 +32,7 @@ func Step(h uint64, node int, epoch int64, now core.Now, in *core.Input, raw []b
 }
 
 func mixInput(h uint64, in *core.Input) uint64 {
-	h = mix(h, pack(in.Kind, in.Reason)|flags(in.CannotStore, in.IsHeld, in.IsLocal, in.IsVacant, in.More, in.IsPartial)<<16|uint64(in.Others)<<8, pack(in.Link, in.Dial), in.Incarnation)
+	h = mix(h, pack(in.Kind, in.Reason)|flags(in.MayBeTunnel, in.CannotStore, in.IsHeld, in.IsLocal, in.IsVacant, in.More, in.IsPartial)<<16|uint64(in.Others)<<8, pack(in.Link, in.Dial), in.Incarnation)
 	for _, a := range slices.Concat(in.Addrs, in.Unlisted) {
 		h = mixAddr(h, a)
 	}
