@@ -4,8 +4,8 @@ go 1.27.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270109135137-3b74a8560fb3
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270108101558-9d21846b4997
+	github.com/grapevine-go/grapevine v0.0.0-20270109164505-c8aa8aa6eca6
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270109164510-dc7211a95bf2
 	github.com/miekg/dns v1.1.76
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
