@@ -12,7 +12,7 @@ import (
 )
 
 // query joins a node of each build from this process, and queries the cluster. Both nodes must respond that they have no handler.
-func (c *cluster) query(released, current string, step func(string, ...any)) (err error) {
+func (c *cluster) query(released, current string, step func(string, ...any)) error {
 	if err := errors.Join(c.start(1, released), c.start(2, current), c.write(2, "first", 1), c.agree()); err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (c *cluster) query(released, current string, step func(string, ...any)) (er
 		return errors.Join(err, t.Close())
 	}
 	stop := g.Start(c.ctx)
-	defer func() { err = errors.Join(err, stop()) }()
+	defer stop() // for an early return
 	e := calls.For(g)
 	for len(e.Members()) < 3 {
 		if c.ctx.Err() != nil {
@@ -45,5 +45,5 @@ func (c *cluster) query(released, current string, step func(string, ...any)) (er
 		return fmt.Errorf("the query took %d dials and returned: %v", e.Stats().Dials, err)
 	}
 	step("%v", q.Missing[0])
-	return errors.Join(c.stop(1, false), c.stop(2, false))
+	return errors.Join(stop(), c.stop(1, false), c.stop(2, false))
 }

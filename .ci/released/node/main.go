@@ -112,7 +112,11 @@ func run(args []string) error {
 		}
 	}()
 	err = write(g, dials)
-	err = errors.Join(err, stop())
+	// Other nodes are killed, or end without saying so, as the release does. The last one cannot tell that from a partition, and
+	// the scenarios check for themselves that nothing is lost.
+	if stopErr := stop(); !errors.Is(stopErr, gossip.ErrTooFewPeers) {
+		err = errors.Join(err, stopErr)
+	}
 	<-printed
 	return err
 }
