@@ -458,7 +458,8 @@ func (f *fleet) compareAll() *discrepancy {
 		// a member that looks failed may be partitioned and hold them.
 		isIncomplete := s.Incomplete && (len(serving) > 1 || f.losses == 0)
 		// Nor can it tell a stuck pod from one that it is cut off from.
-		isCutOff := len(serving) == 1 && f.isSeedMissing()
+		// A pod that has restarted without its former members says so, because one of them may be running.
+		isCutOff := len(serving) == 1 && f.isSeedMissing() || hook.Of(p.node).HasGivenUp()
 		isConnected := hook.Of(p.node).IsConnected()
 		if !isConnected && !isCutOff || isIncomplete || s.Withheld > 0 || (err != nil) != p.draining {
 			return differs(p, "status: %v has IsConnected %v, Partitioned %v, Incomplete %v, Withheld %d and CheckReady %v",

@@ -108,8 +108,8 @@
 //     share of the smallest budget. It applies to a pod that has warned of them or has joined later, until the time in the warning.
 //   - The only hidden entries are those of failed pods that have no successor and have not been forgotten. Usage reports them.
 //     An entry whose withdrawal a pod has missed may also stay if another pod has forgotten its writer.
-//   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. The exception is a sole survivor that
-//     has dropped entries, or whose seeds include a stuck pod. Every feature works on every pod.
+//   - Status reports neither Partitioned, Incomplete nor Withheld. The exceptions are a sole survivor that has dropped entries, or
+//     whose seeds include a stuck pod, and pods that have given up on former members. Every feature works on every pod.
 //   - A pod that cannot hold an entry says so in its Status.
 //   - The idle cluster is quiet, both while it exceeds a limit and after room has been made.
 //   - At the end of the plan, no other field of Status reports a problem. A new write is on every pod and disk within 4.5 s.

@@ -161,7 +161,10 @@ func runChildNode(t *testing.T, args []string) {
 		}
 		fmt.Println(answer)
 	}
-	mustStop(t, stop)
+	// A node that has only just restarted has yet to offer its entries to its peers. The parent checks what the stores hold.
+	if err := stop(); err != nil && !strings.Contains(err.Error(), "it had yet to offer some entries of its store") {
+		t.Fatal(err)
+	}
 }
 
 // runCommand executes one command from the parent process and returns the response.

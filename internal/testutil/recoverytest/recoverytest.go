@@ -130,7 +130,8 @@ func alive(g *gossip.Gossip) (ids []gossip.NodeID) {
 	return ids
 }
 
-// CheckStatus returns an error that names each problem of g, whose status is s.
+// CheckStatus returns an error that names each problem of g, whose status is s. A node that has restarted without a member that is
+// gone for good reports a partition for hours, as it should. Package livestest checks when that state begins and ends.
 func CheckStatus(g *gossip.Gossip, s gossip.Status) error {
 	isConnected := hook.Of(g).IsConnected() || g.Status().Partitioned // s decides whether a partition is a problem
 	isCaughtUp := hook.Of(g).IsCaughtUp()
@@ -142,7 +143,7 @@ func CheckStatus(g *gossip.Gossip, s gossip.Status) error {
 	}{
 		{"IsConnected", isConnected, !isConnected},
 		{"IsCaughtUp", isCaughtUp, !isCaughtUp},
-		{"Partitioned", s.Partitioned, s.Partitioned},
+		{"Partitioned", s.Partitioned, s.Partitioned && !hook.Of(g).HasGivenUp()},
 		{"Lag", s.Lag, s.Lag != gossip.Lag{}},
 		{"Withheld", s.Withheld, s.Withheld > 0},
 		{"Incomplete", s.Incomplete, s.Incomplete},
