@@ -4,7 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270109164505-c8aa8aa6eca6
+	github.com/grapevine-go/grapevine v0.0.0-20270109172654-1af8cb9df082
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270109164510-dc7211a95bf2
 	github.com/miekg/dns v1.1.76
 	github.com/prometheus/client_golang v1.25.0
