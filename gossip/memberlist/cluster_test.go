@@ -442,7 +442,11 @@ func (t *simTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 }
 
 func (t *simTransport) WriteTo(b []byte, addr string) (time.Time, error) {
-	_, err := t.udp.WriteTo(b, net.UDPAddrFromAddrPort(netip.MustParseAddrPort(addr)))
+	to, err := netip.ParseAddrPort(addr)
+	if err != nil { // a member without the key can take an encrypted packet for a request to ping no address
+		return time.Time{}, err
+	}
+	_, err = t.udp.WriteTo(b, net.UDPAddrFromAddrPort(to))
 	return time.Now(), err
 }
 
