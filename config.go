@@ -181,8 +181,8 @@ type Config struct {
 // A Host is a simulated machine. The type *gossiptest.Host implements it for a simulation, and gossiptest.NetworkHost
 // returns one for an ordinary test.
 type Host interface {
-	// Config returns the configuration of a node on the machine, including its transport, resolvers, clock and
-	// store.
+	// Config returns the configuration of a node on the machine, including its transport, resolvers and clock. The
+	// store that replaces [Config.Dir] is that of the configuration, or else the result of the Host's method Store, if it has one.
 	Config() gossip.Config
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
+	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -45,8 +46,10 @@ func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err erro
 		cfg = c.Host.Config()
 		n.isFirst = isFirstHost(c.Host, cfg.Clock)
 		n.machine = simhook.MachineOf(cfg.Clock, cfg.Transport)
-		if c.Dir == "" && len(c.Persist) == 0 {
-			cfg.Store = nil
+		cfg.Store = c.hostStore(cfg.Store)
+		if _, isSimulated := cfg.Clock.(simhook.Registry); isSimulated && c.Dir != "" && cfg.Store == nil {
+			return cfg, fmt.Errorf("%w: Config.Host has no store to replace Dir; a wrapper of a *gossiptest.Host must embed it, "+
+				"or set the Store of the configuration that it returns", gossip.ErrConfig)
 		}
 		if c.Name != "" {
 			cfg.NodeID = 0 // derive the ID from the name, as in production
@@ -77,6 +80,18 @@ func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err erro
 		n.transport, n.addr = cfg.Transport, cfg.Transport.Addr()
 	}
 	return cfg, nil
+}
+
+// hostStore returns the store that replaces Dir on c.Host, or nil if the node has no Dir in production. Persist implies a Dir
+// or a Store. The argument is the Store in the host's configuration, which may be nil.
+func (c *Config) hostStore(configured storage.Store) storage.Store {
+	if c.Dir == "" && len(c.Persist) == 0 {
+		return nil
+	}
+	if h, ok := c.Host.(interface{ Store() storage.Store }); ok && configured == nil {
+		return h.Store()
+	}
+	return configured
 }
 
 // override sets *field to value unless value is the zero value.

@@ -301,7 +301,7 @@ func TestInfosAfter(t *testing.T) {
 	}
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *gossip.Gossip {
-			g := nodetest.New(s, h.Config())
+			g := nodetest.New(s, nodetest.ConfigWithStore(h))
 			return g
 		})
 		g := c.App(0)

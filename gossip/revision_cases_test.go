@@ -467,7 +467,7 @@ func TestRevisionCases(t *testing.T) {
 					cfg := h.Config()
 					cfg.Interval = 0 // the default, which makes idle minutes cheap
 					cfg.NodeID = []gossip.NodeID{9, 1, 2}[h.Index()]
-					cfg.KeepInfos, cfg.Timers.TombstoneTTL = []string{"k"}, stageTombstoneTTL
+					cfg.Store, cfg.KeepInfos, cfg.Timers.TombstoneTTL = h.Store(), []string{"k"}, stageTombstoneTTL
 					if h.Index() == 2 {
 						cfg.Limits.Value = 10_000
 					}

@@ -122,7 +122,7 @@ func TestRevisionsWithRivals(t *testing.T) {
 			reads     []read
 		)
 		c := gossiptest.NewCluster(s, revisionNodes, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval = 0
 			return nodetest.New(s, cfg)
 		})

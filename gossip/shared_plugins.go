@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"time"
@@ -26,6 +27,9 @@ type pluginTraits struct {
 
 	nameRecorders []simhook.NameRecorder // the layers of the Transport that belong to a test's network
 	machine       simhook.Machine        // the simulated process that the Clock or the Transport belongs to, or nil
+
+	// hasOwnTransport is set if the node has a machine, but the application has supplied the Transport.
+	hasOwnTransport bool
 }
 
 // traitsOf asks the plugins of c, which may be nil, for their traits. It returns an error if one of them panics.
@@ -47,6 +51,7 @@ func traitsOf(c *Config) (t pluginTraits, err error) {
 		limiter, _ = plugin.As[transport.FrameLimiter](c.Transport)
 		allower, _ = plugin.As[transport.PlaintextAllower](c.Transport)
 		t.machine = simhook.MachineOf(c.Clock, c.Transport)
+		t.hasOwnTransport = t.machine != nil && !simhook.IsMachineTransport(c.Transport)
 		for layer := range plugin.Layers(c.Transport) {
 			if r, ok := layer.(simhook.NameRecorder); ok {
 				t.nameRecorders = append(t.nameRecorders, r)
@@ -61,6 +66,22 @@ func traitsOf(c *Config) (t pluginTraits, err error) {
 	}
 	return t, err
 }
+
+// attachToMachine adapts the plugins of c to the simulated process that the node belongs to, if there is one. It modifies the
+// elements of c.Resolvers.
+func (t *pluginTraits) attachToMachine(c *Config) {
+	if t.machine != nil && c.Store != nil {
+		c.Store = t.machine.AttachStore(c.Store)
+	}
+	for i, r := range c.Resolvers {
+		if hosts, ok := r.(simhook.HostResolver); ok && t.hasOwnTransport {
+			c.Resolvers[i] = hosts.ForNetwork(simhook.NetworkName(t.addr.Network()))
+		}
+	}
+}
+
+// errProcessExited stops a node whose simulated process has exited. It wraps the error that would stop a node on the machine's transport.
+var errProcessExited = fmt.Errorf("gossip: the simulated process has exited: %w", transport.ErrClosed)
 
 // askTimeout is how long the event loop waits for a method of a plugin that must not block, in real time.
 const askTimeout = time.Second

@@ -191,7 +191,7 @@ func TestViewUpdate(t *testing.T) {
 func TestViewUpdateInSimulation(t *testing.T) {
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip {
-			g := nodetest.New(s, h.Config())
+			g := nodetest.New(s, nodetest.ConfigWithStore(h))
 			return g
 		})
 		v := mustView(t, c.App(0), instances(nil), nil)

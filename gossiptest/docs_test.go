@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 // This file contains the code shown in docs/testing.md, and tests of its advice.
@@ -31,8 +32,8 @@ type Orders struct {
 	paid map[string]bool
 }
 
-func NewOrders(cfg gossip.Config) (*Orders, error) {
-	cfg.KeepInfos = []string{"order:"} // orders survive a crash of all nodes
+func NewOrders(cfg gossip.Config, store storage.Store) (*Orders, error) {
+	cfg.Store = store // orders survive a crash of all nodes
 	g, err := gossip.New(cfg)
 	if err != nil {
 		return nil, err
@@ -61,7 +62,7 @@ func (o *Orders) Paid() map[string]bool {
 func TestOrders(t *testing.T) {
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 5, func(h *gossiptest.Host) *Orders {
-			o, err := NewOrders(h.Config())
+			o, err := NewOrders(h.Config(), h.Store())
 			if err != nil {
 				s.Fatal(err)
 			}
@@ -75,7 +76,7 @@ func TestOrders(t *testing.T) {
 			})
 		}
 		s.RunFor(30 * time.Second)
-		c.Converged(10*time.Second, func(o *Orders) any { return o.Paid() })
+		c.Converged(10*time.Second, (*Orders).Paid)
 		if len(c.App(0).Paid()) == 0 {
 			s.Error("all servers agree that no order is paid")
 		}
@@ -147,7 +148,7 @@ func TestNames(t *testing.T) {
 		}
 		s.RunFor(30 * time.Second)
 		c.App(0).Add("last") // the faults have ended, so no crash can lose this name
-		c.Converged(10*time.Second, func(n *Names) any { return n.List() })
+		c.Converged(10*time.Second, (*Names).List)
 		if got := c.App(1).List(); !slices.Contains(got, "last") {
 			s.Errorf("all servers agree on %q, without the last name", got)
 		}
@@ -257,5 +258,5 @@ func TestComparing(t *testing.T) {
 }
 
 func compare(c *gossiptest.Cluster[*gossip.Gossip]) {
-	c.Converged(10*time.Second, func(g *gossip.Gossip) any { return maps.Collect(g.Infos("order/")) })
+	c.Converged(10*time.Second, func(g *gossip.Gossip) map[string]gossip.Info { return maps.Collect(g.Infos("order/")) })
 }

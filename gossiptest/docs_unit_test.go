@@ -25,11 +25,11 @@ func TestLeaseExpires(t *testing.T) {
 		network, cfg := gossiptest.NewNetwork(nil, nil), grapevine.Config{}
 		a, b := gossiptest.StartNode(t, network, cfg), gossiptest.StartNode(t, network, cfg)
 		a.Put(t.Context(), "lease", nil, &gossip.WriteOptions{TTL: time.Minute})
-		time.Sleep(time.Second) // virtual time, in which the write arrives
+		synctest.Sleep(time.Second) // virtual time, in which the write arrives
 		if _, err := b.GetInfo("lease"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Minute)
+		synctest.Sleep(time.Minute)
 		if _, err := b.GetInfo("lease"); err == nil {
 			t.Error("the lease has not expired")
 		}
@@ -42,13 +42,13 @@ func TestLastWriterWins(t *testing.T) {
 		a, b := gossiptest.StartNode(t, network, cfg), gossiptest.StartNode(t, network, cfg)
 		network.Partition([]transport.Addr{transport.MakeAddr("mem", a.Addr())}) // a on one side, all others on the other
 		a.Put(t.Context(), "color", []byte("red"), nil)
-		time.Sleep(time.Second)
+		synctest.Sleep(time.Second)
 		if _, err := b.GetInfo("color"); err == nil {
 			t.Fatal("the write has crossed the partition")
 		}
 		b.Put(t.Context(), "color", []byte("blue"), nil)
 		network.Heal()
-		time.Sleep(time.Second)
+		synctest.Sleep(time.Second)
 		if got, _ := a.GetInfo("color"); string(got) != "blue" {
 			t.Errorf("color is %q, want the later write", got)
 		}
@@ -60,7 +60,7 @@ func TestLastWriterWins(t *testing.T) {
 func TestSynctestWaitDoesNotDeliver(t *testing.T) {
 	const writes = 10
 	for name, deliver := range map[string]func(*testing.T, *grapevine.Node){
-		"Sleep": func(*testing.T, *grapevine.Node) { time.Sleep(time.Second) },
+		"Sleep": func(*testing.T, *grapevine.Node) { synctest.Sleep(time.Second) },
 		"WaitFor": func(t *testing.T, n *grapevine.Node) {
 			for i := range writes {
 				if _, err := n.WaitFor(t.Context(), fmt.Sprint("k/", i), nil); err != nil {
@@ -114,7 +114,7 @@ func TestMockClock(t *testing.T) {
 }
 
 func newOrders(h *gossiptest.Host) *Orders {
-	o, err := NewOrders(h.Config())
+	o, err := NewOrders(h.Config(), h.Store())
 	if err != nil {
 		h.Sim().Fatal(err)
 	}
@@ -131,7 +131,7 @@ func TestPartitionAndHeal(t *testing.T) {
 			s.Error("the order has crossed the partition")
 		}
 		c.Heal()
-		c.Converged(10*time.Second, func(o *Orders) any { return o.Paid() })
+		c.Converged(10*time.Second, (*Orders).Paid)
 		if !c.App(1).Paid()["order:1"] {
 			s.Error("the order has not arrived after the partition")
 		}

@@ -20,7 +20,7 @@ import (
 //		})
 //	})
 //	s.At(3*time.Second, func() {
-//		h.Do(1, read{}, func() (any, error) { return c.Ask(2, (*register).Read) })
+//		h.Do(1, read{}, func() (string, error) { return c.Ask(2, (*register).Read) })
 //	})
 //	s.RunFor(30 * time.Second)
 //	h.Check(linearizability.Checker(register, nil))
@@ -92,7 +92,7 @@ func NewHistory(s *Sim) *History { return &History{sim: s} }
 //
 // An operation that returns an error may still have taken effect. If the error proves that it did not, as a "not
 // the leader" error does, omit the operation in [History.Check] to make the check faster.
-func (h *History) Do(client int, input any, f func() (output any, err error)) {
+func (h *History) Do[R any](client int, input any, f func() (output R, err error)) {
 	o := &numberedOperation{Operation: Operation{Client: client, Input: deepCopy(input), Return: math.MaxInt64}}
 	h.sim.perform(h.describe(o), false, func(n int) bool {
 		h.mu.Lock()
@@ -100,8 +100,8 @@ func (h *History) Do(client int, input any, f func() (output any, err error)) {
 		h.operations = append(h.operations, o)
 		h.mu.Unlock()
 		return h.sim.count(&h.sim.coverage.history, func() error {
-			output, err := f()
-			output, recordedErr := deepCopy(output), deepCopy(err)
+			result, err := f()
+			output, recordedErr := deepCopy[any](result), deepCopy(err)
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			o.Err = recordedErr

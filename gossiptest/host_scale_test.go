@@ -166,9 +166,7 @@ func TestEveryFaultMayPrecedeItsHost(t *testing.T) {
 		t.Run(k.String(), func(t *testing.T) {
 			attempts(t, 1, func(s *Sim) {
 				c := NewCluster(s, 2, func(h *Host) *gossip.Gossip {
-					cfg := h.Config()
-					cfg.Store = nil // a node cannot start during a fault.StoreError
-					g, err := gossip.New(cfg)
+					g, err := gossip.New(h.Config())
 					if err != nil {
 						s.Fatal(err)
 					}

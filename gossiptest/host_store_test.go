@@ -103,7 +103,7 @@ func TestCrashCutsOffOwnStore(t *testing.T) {
 	}
 	create := func(h *Host, store storage.Store, clk clock.Clock) (storingNode, error) {
 		cfg := h.Config()
-		cfg.Store, cfg.KeepInfos, cfg.Clock = store, nil, clk
+		cfg.Store, cfg.Clock = store, clk
 		g, err := gossip.New(cfg)
 		return storingNode{g, g}, err
 	}

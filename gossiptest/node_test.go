@@ -131,8 +131,7 @@ func TestNodeInABubble(t *testing.T) {
 		opts := &gossiptest.NodeOptions{Network: net}
 		a, b := gossiptest.NewNode(t, opts), gossiptest.NewNode(t, opts)
 		b.Crash()
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if got := slices.Concat(a.Incoming(), a.Outgoing()); len(got) != 0 {
 			t.Errorf("after the crash %s is linked to %v", a, got)
 		}

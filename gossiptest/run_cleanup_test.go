@@ -1,6 +1,7 @@
 package gossiptest
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"testing"
@@ -61,6 +62,42 @@ func TestCleanupsRunWhenTheTestIsBlocked(t *testing.T) {
 			}
 			if !strings.Contains(text, tt.want) {
 				t.Errorf("no %q in\n%s", tt.want, text)
+			}
+		})
+	}
+}
+
+// TestCleanupAfterHosts closes a database whose goroutine would otherwise count as leaked.
+func TestCleanupAfterHosts(t *testing.T) {
+	const want = "cleanup, host, second, first"
+	for name, end := range map[string]func(*Sim){"return": func(*Sim) {}, "Fatal": func(s *Sim) { s.Fatal("wrong") }} {
+		t.Run(name, func(t *testing.T) {
+			var got []string
+			o := newRunner(t, readSettings(t, 1), func(s *Sim) {
+				closed, hasCleanedUp := make(chan struct{}), make(chan struct{})
+				go func() { <-closed }()
+				s.Cleanup(func() {
+					got = append(got, "cleanup")
+					close(hasCleanedUp)
+				})
+				s.CleanupAfterHosts(func() {
+					got = append(got, "first")
+					close(closed)
+				})
+				s.CleanupAfterHosts(func() { got = append(got, "second") })
+				NewCluster(s, 1, func(*Host) appFunc {
+					return func(ctx context.Context) error {
+						<-ctx.Done()
+						<-hasCleanedUp
+						time.Sleep(time.Second) // saves its last writes
+						got = append(got, "host")
+						return nil
+					}
+				})
+				end(s)
+			}).run(attempt{seed: 1})
+			if got := strings.Join(got, ", "); got != want || o.leaked || o.failed() != (name == "Fatal") {
+				t.Errorf("the order is %q, want %q; the failures are %v", got, want, o.failures)
 			}
 		})
 	}

@@ -33,7 +33,7 @@ func TestStrict(t *testing.T) {
 		"failed requests": {func(s *Sim) {
 			c := NewCluster(s, 1, newIdle)
 			c.Crash(0)
-			_, _ = c.Ask(0, nil)
+			_, _ = c.Ask[any](0, nil)
 		}, "Cluster.Ask, the last error was: n0 is down"},
 		"sound": {func(s *Sim) {
 			NewCluster(s, 2, newIdle)
@@ -96,7 +96,7 @@ func TestFailurePlace(t *testing.T) {
 		"Eventually": func(s *Sim) { here(&p, s).Eventually(0, "right", wrong) },
 		"Always":     func(s *Sim) { here(&p, s).Always("right", wrong) },
 		"Never":      func(s *Sim) { here(&p, s).Never("wrong", func() (bool, any) { return true, nil }) },
-		"Converged":  func(s *Sim) { NewCluster(here(&p, s), 0, newIdle).Converged(0, nil) },
+		"Converged":  func(s *Sim) { NewCluster(here(&p, s), 0, newIdle).Converged[any](0, nil) },
 		"Check":      func(s *Sim) { NewHistory(here(&p, s)).Check(func([]Operation) bool { return false }) },
 	} {
 		if got := Failure(t, 1, body); !strings.Contains(got, "\n  "+p+"at 0s: ") {

@@ -31,6 +31,8 @@ func (s *Sim) Name() string { return s.name }
 // called in last added, first called order. They are called even if the test function or another cleanup stays blocked.
 // In that case, and if Fatal, Fatalf or FailNow was called from a goroutine other than the test function's, the hosts are
 // already down by then. Only the end of the process, as after a hang on a mutex, prevents the calls.
+//
+// To release something that the hosts use until they stop, call [Sim.CleanupAfterHosts] instead.
 func (s *Sim) Cleanup(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -240,8 +240,7 @@ func TestWrapFaults(t *testing.T) {
 				listen(s.near, &near)
 				listen(s.far, &far)
 				c.do(t, s)
-				time.Sleep(10 * time.Second)
-				synctest.Wait()
+				synctest.Sleep(10 * time.Second)
 				if !slices.Equal(near, c.near) || !slices.Equal(far, c.far) {
 					t.Errorf("near: %q, want %q\nfar: %q, want %q", near, c.near, far, c.far)
 				}

@@ -75,7 +75,7 @@ func newWorld(s *gossiptest.Sim, hosts int) world {
 // read checks that a host returns a version of key between oldest and the latest, unless the host is down.
 func (w world) read(host int, key string, oldest int) {
 	var readErr error
-	value, err := w.Ask(host, func(srv server) (any, error) {
+	value, err := w.Ask(host, func(srv server) (string, error) {
 		value, err := srv.cache.get(w.s.Context(), key)
 		readErr = err
 		return string(value), nil
@@ -84,7 +84,7 @@ func (w world) read(host int, key string, oldest int) {
 		return
 	}
 	latest, _ := w.db.state(key)
-	if got, err := strconv.Atoi(value.(string)); readErr != nil || err != nil || got < oldest || got > latest {
+	if got, err := strconv.Atoi(value); readErr != nil || err != nil || got < oldest || got > latest {
 		w.s.Errorf("host %d: get(%q) = %q, %v, want a version from %d to %d", host, key, value, readErr, oldest, latest)
 	}
 }
@@ -118,11 +118,13 @@ func TestChaos(t *testing.T) {
 					return
 				}
 				version := w.db.write(key)
-				sender, err := w.Ask(host, func(srv server) (any, error) { return srv.Node, changed.Publish(s.Context(), srv, []byte(key)) })
+				sender, err := w.Ask(host, func(srv server) (*grapevine.Node, error) {
+					return srv.Node, changed.Publish(s.Context(), srv, []byte(key))
+				})
 				if err == nil {
 					mu.Lock()
 					defer mu.Unlock()
-					acknowledged = append(acknowledged, invalidation{key, version, sender.(*grapevine.Node)})
+					acknowledged = append(acknowledged, invalidation{key, version, sender})
 				}
 			})
 		}

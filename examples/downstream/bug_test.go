@@ -27,7 +27,7 @@ func TestRestart(t *testing.T) {
 		if err := c.App(4).Set("feature4", flags.Flag{On: true, Percent: 4}); err != nil {
 			s.Fatal(err)
 		}
-		c.Converged(10*time.Second, func(s *server) any { return s.seen() })
+		c.Converged(10*time.Second, (*server).seen)
 	})
 }
 

@@ -87,6 +87,6 @@ func TestFlagsConverge(t *testing.T) {
 		}
 		s.At(19*time.Second, func() { _ = c.App(0).Delete("feature1") })
 		s.RunFor(20 * time.Second)
-		c.Converged(10*time.Second, func(s *server) any { return s.seen() })
+		c.Converged(10*time.Second, (*server).seen)
 	})
 }

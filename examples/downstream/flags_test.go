@@ -101,8 +101,7 @@ func TestWatch(t *testing.T) {
 		if err := a.Delete("dark"); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		if want := []flags.Flag{{}, {On: true, Percent: 10}, {On: true, Percent: 20}, {On: true, Percent: 30}, {}}; !slices.Equal(seen, want) {
 			t.Errorf("Watch yielded %v, want %v", seen, want)
 		}
@@ -178,14 +177,12 @@ func TestHealth(t *testing.T) {
 			return disk.Put(ctx, key, value)
 		}}
 		s, _ := start(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store, c.KeepInfos = store, []string{"-"} }})
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if err := s.Health(); err == nil {
 			t.Error("Health with a full disk: no error")
 		}
 		full.Store(false)
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		if err := s.Health(); err != nil {
 			t.Errorf("Health after freeing disk space: %v", err)
 		}

@@ -50,7 +50,7 @@ func TestOverGRPC(t *testing.T) {
 		s.RunFor(3 * time.Second)
 		set(1, 30) // Server 1 has crashed and restarted by now.
 		s.RunFor(10 * time.Second)
-		c.Converged(10*time.Second, func(s *server) any { return s.seen() })
+		c.Converged(10*time.Second, (*server).seen)
 		if got, want := c.App(2).Get("dark"), (flags.Flag{On: true, Percent: 30}); got != want {
 			s.Errorf("n2 has %v, want %v", got, want)
 		}

@@ -72,7 +72,7 @@ func TestRingConverges(t *testing.T) {
 		c := gossiptest.NewCluster(s, 6, newServer)
 		s.Chaos(fault.Chaos{})
 		s.RunFor(30 * time.Second)
-		c.Converged(time.Minute, func(s *server) any { return s.shares() })
+		c.Converged(time.Minute, (*server).shares)
 		all := strings.Split(strings.TrimSpace(c.App(0).shares()), "\n")
 		if n := len(slices.Compact(slices.Sorted(slices.Values(all)))); n < 10 {
 			s.Errorf("forty keys have only %d sets of replicas", n)

@@ -89,7 +89,7 @@ func (n *blocklistNode) held() (numbers []int) {
 func newBlocklistModel(s *gossiptest.Sim, design blocklistDesign, nodes int) *blocklistModel {
 	return &blocklistModel{s: s, design: design, cluster: gossiptest.NewCluster(s, nodes, func(h *gossiptest.Host) *blocklistNode {
 		cfg := h.Config()
-		cfg.KeepInfos = []string{"blocked:"} // Realistic faults include a crash of all nodes.
+		cfg.Store, cfg.KeepInfos = h.Store(), []string{"blocked:"} // Realistic faults include a crash of all nodes.
 		cfg.ProtectDeletions = []string{"blocked:"}
 		g, err := gossip.New(cfg)
 		if err != nil {
@@ -142,7 +142,7 @@ func (m *blocklistModel) remove(host int, client string) {
 
 // differences waits until the faults have ended and the nodes agree, and returns where they differ from the model.
 func (m *blocklistModel) differences(clients ...string) (wrong []string) {
-	m.cluster.ConvergedFor(3*time.Second, time.Minute, func(n *blocklistNode) any { return n.held() })
+	m.cluster.ConvergedFor(3*time.Second, time.Minute, (*blocklistNode).held)
 	for host := range m.cluster.Len() {
 		n := m.cluster.App(host)
 		held, want := n.held(), make(map[string]bool)

@@ -119,7 +119,7 @@ func TestLimitsRecipe(t *testing.T) {
 			}
 			return limits
 		}
-		c.Converged(time.Minute, func(a *limitsApp) any { return []any{stored(a), len(maps.Collect(a.Infos("probe:")))} })
+		c.Converged(time.Minute, func(a *limitsApp) []any { return []any{stored(a), len(maps.Collect(a.Infos("probe:")))} })
 		s.RunFor(5 * time.Second)
 		exact := make(map[string]*limitsBucket)
 		for _, tenant := range tenants {

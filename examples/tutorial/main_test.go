@@ -29,7 +29,7 @@ func TestChaos(t *testing.T) {
 		expect := func(want string) {
 			s.Quiet()
 			s.RunFor(time.Minute)
-			c.Converged(time.Minute, func(app *service) any { return app.status() })
+			c.Converged(time.Minute, (*service).status)
 			if got := c.App(0).status(); got != want {
 				s.Fatalf("status is %q, want %q", got, want)
 			}

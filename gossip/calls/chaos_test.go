@@ -54,7 +54,7 @@ func TestChaos(t *testing.T) {
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		l := &ledger{handled: map[ticket]int{}, outcomes: map[ticket]error{}}
 		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *node {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.DialOnly = h.Index() >= hubs
 			g := nodetest.New(s, cfg)
 			n := &node{Gossip: g, Endpoint: calls.For(g)}

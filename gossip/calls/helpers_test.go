@@ -40,7 +40,7 @@ func (n *node) Stats() calls.Stats { return n.Endpoint.Stats() }
 // newCluster starts size nodes, and waits until they know each other. Host i has the node ID i+1.
 func newCluster(s *gossiptest.Sim, size int, configure func(host int, cfg *gossip.Config)) *gossiptest.Cluster[*node] {
 	c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *node {
-		cfg := h.Config()
+		cfg := nodetest.ConfigWithStore(h)
 		cfg.Name = h.String()
 		if configure != nil {
 			configure(h.Index(), &cfg)

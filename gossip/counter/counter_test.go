@@ -24,7 +24,7 @@ type app struct {
 
 func newCluster(s *gossiptest.Sim, n int, configure func(*gossip.Config)) *gossiptest.Cluster[*app] {
 	return gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *app {
-		cfg := h.Config()
+		cfg := nodetest.ConfigWithStore(h)
 		configure(&cfg)
 		g := nodetest.New(s, cfg)
 		hits, err := counter.New(g, "hits")

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/recoverytest"
 )
 
@@ -101,7 +102,7 @@ type chaosApp struct {
 }
 
 func newChaosApp(h *gossiptest.Host, l *ledger) *chaosApp {
-	cfg := h.Config()
+	cfg := nodetest.ConfigWithStore(h)
 	switch h.Index() {
 	case 0:
 		cfg.KeepInfos = []string{events.KeyPrefix, recoveredPrefix}

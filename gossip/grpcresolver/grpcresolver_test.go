@@ -41,7 +41,7 @@ func identity(addr string) string { return addr }
 func newService(s *gossiptest.Sim, opts *gossip.KeyOptions) service {
 	key := gossip.NewKey("api", gossip.JSON[string](), opts)
 	c := gossiptest.NewCluster(s, 5, func(h *gossiptest.Host) *gossip.Gossip {
-		g, err := gossip.New(h.Config())
+		g, err := gossip.New(nodetest.ConfigWithStore(h))
 		if err == nil && h.Index() >= 2 {
 			err = key.For(fmt.Sprint(h.Index())).Put(context.Background(), g, fmt.Sprintf("%d.%d", h.Index(), h.Run()), &gossip.WriteOptions{NoWait: true})
 		}
@@ -349,7 +349,7 @@ func TestRefusalReachesCalls(t *testing.T) {
 	for _, outage := range []time.Duration{0, 10 * time.Second} {
 		gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 			c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip {
-				cfg := h.Config()
+				cfg := nodetest.ConfigWithStore(h)
 				cfg.ClusterID = fmt.Sprint("cluster-", h.Index())
 				return nodetest.New(s, cfg)
 			})

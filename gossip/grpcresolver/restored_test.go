@@ -16,7 +16,7 @@ func restartedClient(s *gossiptest.Sim, client int) service {
 	key := gossip.NewKey("api", gossip.JSON[string](), nil)
 	c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *gossip.Gossip {
 		cfg := h.Config()
-		cfg.KeepInfos = []string{"api:"}
+		cfg.Store, cfg.KeepInfos = h.Store(), []string{"api:"}
 		g, err := gossip.New(cfg)
 		if err == nil && h.Index() != client {
 			addr := fmt.Sprintf("%d.%d", h.Index(), h.Run())

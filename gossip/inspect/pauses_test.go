@@ -59,7 +59,7 @@ func simulate(t *testing.T, size int, f func(s *gossiptest.Sim, nodes []*watched
 		s.SkipCheck()
 		nodes := make([]*watchedNode, size)
 		gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *gossip.Gossip {
-			n, cfg := new(watchedNode), h.Config()
+			n, cfg := new(watchedNode), nodetest.ConfigWithStore(h)
 			cfg.Interval, cfg.Logger = 0, slog.New(slog.NewTextHandler(n, nil))
 			g, err := gossip.New(cfg)
 			if err != nil {

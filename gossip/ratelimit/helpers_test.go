@@ -62,7 +62,7 @@ type cluster struct {
 func newCluster(s *gossiptest.Sim, n, limit int, period time.Duration, configure func(*gossip.Config)) *cluster {
 	c := gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *app {
 		cfg := h.Config()
-		cfg.Store, cfg.Interval = nil, 0
+		cfg.Interval = 0
 		if configure != nil {
 			configure(&cfg)
 		}

@@ -111,7 +111,7 @@ func newPlan(s *gossiptest.Sim, d *disagreement) *plan {
 	s.Network(gossiptest.NetworkModel{Latency: pick(s, time.Millisecond, 5*time.Millisecond, 20*time.Millisecond)})
 	p.Cluster = gossiptest.NewCluster(s, size+3, func(h *gossiptest.Host) *pod {
 		cfg := h.Config()
-		cfg.Store, cfg.Interval = nil, 0
+		cfg.Interval = 0
 		cfg.Resolvers = []resolver.Resolver{resolver.Func(p.resolve)}
 		p.addrs.Store(h.Index(), cfg.Transport.Addr())
 		g := nodetest.New(s, cfg)

@@ -62,8 +62,7 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // start returns a server with size addresses, and a resolver for it that tries an overloaded server ten times.
 func (s apiSetup) start(t *testing.T, size int) (*api, resolver.Resolver) {
 	a := &api{apiSetup: s, size: size}
-	server := httptest.NewServer(a)
-	t.Cleanup(server.Close)
+	client := httptest.NewTestServer(t, a).Client()
 	page := func(ctx context.Context, from int) (status int, lines []string, err error) {
 		a.mu.Lock()
 		token := a.token
@@ -71,8 +70,8 @@ func (s apiSetup) start(t *testing.T, size int) (*api, resolver.Resolver) {
 		if s.keepsToken {
 			token = 0
 		}
-		req, _ := http.NewRequestWithContext(ctx, "GET", fmt.Sprintf("%s/?from=%d&token=%d", server.URL, from, token), nil)
-		resp, err := server.Client().Do(req)
+		req, _ := http.NewRequestWithContext(ctx, "GET", fmt.Sprintf("http://localhost/?from=%d&token=%d", from, token), nil)
+		resp, err := client.Do(req)
 		if err != nil {
 			return 0, nil, err
 		}

@@ -49,7 +49,7 @@ func TestFindsStaleRead(t *testing.T) {
 			for i, value := range []write{"a", "b"} {
 				s.At(time.Duration(i+1)*time.Second, func() {
 					h.Do(0, value, func() (any, error) { return nil, c.App(0).AddInfo("key", []byte(value), 0) })
-					h.Do(1, read{}, func() (any, error) {
+					h.Do(1, read{}, func() (string, error) {
 						value, _ := c.App(reader).GetInfo("key") // a missing key reads as ""
 						return string(value), nil
 					})

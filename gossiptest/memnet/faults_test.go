@@ -324,8 +324,7 @@ func TestSilence(t *testing.T) {
 		}()
 		synctest.Wait()
 		a.Close() // nobody is notified
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		if want := []string{"neartrue"}; !slices.Equal(ended, want) {
 			t.Errorf("ends %v saw the end of the link, want %v", ended, want)
 		}
@@ -397,8 +396,7 @@ func chaos(t *testing.T, r *rand.Rand) {
 		}
 	}
 	n.Heal()
-	time.Sleep(time.Second)
-	synctest.Wait()
+	synctest.Sleep(time.Second)
 	for i, tr := range transports {
 		for _, addr := range slices.Concat(all[:i], all[i+1:]) {
 			dial, cancel := context.WithTimeout(ctx, time.Second)

@@ -20,6 +20,9 @@ var errCrashed = fmt.Errorf("memnet: the process has crashed: %w", transport.Err
 // AttachStore implements simhook.Machine.
 func (ep *endpoint) AttachStore(s simhook.Store) storage.Store { return attachedStore{s, ep} }
 
+// AttachTransport implements simhook.Machine. It does nothing, because the faults of a Network act only on its own endpoints.
+func (ep *endpoint) AttachTransport(transport.Addr, func()) {}
+
 // NoteStart implements simhook.Machine. It does nothing.
 func (ep *endpoint) NoteStart() {}
 

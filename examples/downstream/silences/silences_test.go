@@ -72,7 +72,7 @@ func TestSilencesOutliveEverything(t *testing.T) {
 			})
 		}
 		s.RunFor(20 * time.Second)
-		c.Converged(10*time.Second, func(s *server) any { return s.All() })
+		c.Converged(10*time.Second, (*server).All)
 		mu.Lock()
 		for id, at := range set {
 			if got := c.App(0).All()[id]; got.Updated.Before(at) {
@@ -108,7 +108,7 @@ func TestSetOnFullDisk(t *testing.T) {
 		if err := c.App(0).Set(s.Context(), "s", "disk full", time.Now().Add(time.Hour)); err == nil {
 			s.Error("Set on a full disk = nil, want an error")
 		}
-		c.Converged(10*time.Second, func(s *server) any { return s.All() })
+		c.Converged(10*time.Second, (*server).All)
 	})
 }
 

@@ -70,7 +70,7 @@ func runFor(t *testing.T, warmUp time.Duration, n int, scenario func(c *cluster)
 				TombstoneTTL: day, Ping: hour / 3, Resolve: hour / 3, Sentinel: day, ClusterID: day,
 			}
 			cfg.Logger = c.logs[h.Index()].Logger(slog.LevelWarn)
-			cfg.Store = meteredStore{cfg.Store, c.disks[h.Index()]}
+			cfg.Store = meteredStore{h.Store(), c.disks[h.Index()]}
 			for _, o := range options {
 				o(h.Index(), &cfg)
 			}

@@ -346,7 +346,7 @@ func TestRepairUnderFaults(t *testing.T) {
 		dialOnly := 3 + r.IntN(n)
 		c := &cluster{Sim: s, Cluster: gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
 			cfg := h.Config()
-			cfg.Interval, cfg.KeepInfos, cfg.DialOnly = 0, []string{"config:"}, h.Index() == dialOnly
+			cfg.Interval, cfg.Store, cfg.KeepInfos, cfg.DialOnly = 0, h.Store(), []string{"config:"}, h.Index() == dialOnly
 			return nodetest.New(s, cfg)
 		})}
 		c.RunFor(12 * time.Second)

@@ -8,6 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
@@ -17,7 +18,7 @@ func overGRPC(h *gossiptest.Host) *gossip.Gossip {
 	if err != nil {
 		h.Sim().Fatal(err)
 	}
-	cfg := h.Config()
+	cfg := nodetest.ConfigWithStore(h)
 	cfg.Transport = tr
 	g, err := gossip.New(cfg)
 	if err != nil {

@@ -152,7 +152,7 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 		}},
 		{"request to a host that is down", advisory, "no operation succeeded", simulate(1, func(s *gossiptest.Sim, c cluster) {
 			c.Crash(0)
-			if _, err := c.Ask(0, nil); err == nil {
+			if _, err := c.Ask[any](0, nil); err == nil {
 				s.Error("the host has answered")
 			}
 		})},

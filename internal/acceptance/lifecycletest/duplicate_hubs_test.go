@@ -32,7 +32,7 @@ func startHubs(s *gossiptest.Sim, configure func(host int, cfg *gossip.Config)) 
 	s.SkipCheck()
 	log := new(nodetest.Log)
 	return gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) hubNode {
-		cfg := h.Config()
+		cfg := nodetest.ConfigWithStore(h)
 		cfg.Interval, cfg.Logger, cfg.DialOnly = 0, log.Logger(slog.LevelWarn), h.Index() >= 2
 		if !cfg.DialOnly {
 			cfg.NodeID, cfg.Resolvers = 1, nil

@@ -28,7 +28,7 @@ func TestJoinFullCluster(t *testing.T) {
 		s.SkipCheck() // full nodes do not converge
 		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
 		c := gossiptest.NewCluster(s, full+1, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval, cfg.MaxPeers = 0, 4
 			if h.Index() < full {
 				cfg.Limits.Infos = 100
@@ -86,7 +86,7 @@ func TestJoinFullClusterAfterWritersRestarted(t *testing.T) {
 		s.MaxSteps(50_000_000)
 		var log *nodetest.Log
 		c := gossiptest.NewCluster(s, joiner+1, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval, cfg.MaxPeers = 0, 4
 			if h.Index() < complete {
 				cfg.Limits.Infos = 100
@@ -161,7 +161,7 @@ func TestReadyWithoutEntriesIsReported(t *testing.T) {
 				s.SkipCheck() // full nodes do not converge
 				var log *nodetest.Log
 				c := gossiptest.NewCluster(s, joiner+1, func(h *gossiptest.Host) *gossip.Gossip {
-					cfg := h.Config()
+					cfg := nodetest.ConfigWithStore(h)
 					cfg.Interval, cfg.Timers.Ping = 0, tt.ping
 					if h.Index() < writer {
 						cfg.Limits.Infos = 100
@@ -222,7 +222,7 @@ func TestSearchOfFullClusterIsNotCutShort(t *testing.T) {
 		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
 		isRaised := false
 		c := gossiptest.NewCluster(s, members+2, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval = 0
 			if h.Index() != complete && !isRaised {
 				cfg.Limits.Infos = 100
@@ -270,7 +270,7 @@ func TestReadyWithoutEntriesDoesNotDelayEvents(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		s.SkipCheck() // full nodes do not converge
 		c := gossiptest.NewCluster(s, sender+1, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval = 0
 			if h.Index() < writer {
 				cfg.Limits.Infos = 100

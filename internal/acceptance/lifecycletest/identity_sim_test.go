@@ -45,8 +45,8 @@ func TestCopiesOfOneStore(t *testing.T) {
 					s.Fatal(err)
 				}
 			}
-			cfg := h.Config()
-			cfg.NodeID, cfg.KeepNodeID, cfg.Store, cfg.Name = 0, true, h.Store(), fmt.Sprint("host", h.Index(), "run", h.Run())
+			cfg := nodetest.ConfigWithStore(h)
+			cfg.NodeID, cfg.KeepNodeID, cfg.Name = 0, true, fmt.Sprint("host", h.Index(), "run", h.Run())
 			g := nodetest.New(s, cfg)
 			return &writer{g, h}
 		})

@@ -43,7 +43,7 @@ func newSubnet(s *gossiptest.Sim, n int, model gossiptest.NetworkModel, configur
 			seeds = append(seeds, cfg.Transport.Addr())
 			return subnetHost{}
 		}
-		cfg.Store, cfg.Interval, cfg.Resolvers = nil, 0, []resolver.Resolver{list}
+		cfg.Interval, cfg.Resolvers = 0, []resolver.Resolver{list}
 		configure(h.Index(), &cfg)
 		return subnetHost{nodetest.New(s, cfg)}
 	})

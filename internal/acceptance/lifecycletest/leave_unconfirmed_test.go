@@ -39,7 +39,7 @@ func TestLeaveDuringCut(t *testing.T) {
 			gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 				s.SkipCheck() // the node that has left no longer converges
 				c := gossiptest.NewCluster(s, tt.hosts, func(h *gossiptest.Host) *gossip.Gossip {
-					cfg := h.Config()
+					cfg := nodetest.ConfigWithStore(h)
 					cfg.Interval, cfg.MaxPeers = 0, tt.maxPeers
 					cfg.DialOnly = tt.isDialOnly != nil && tt.isDialOnly(h.Index())
 					g, err := gossip.New(cfg)
@@ -100,7 +100,7 @@ func leaveAsSecondProcess(t *testing.T, isReachable bool, watch time.Duration, m
 		s.MaxSteps(50_000_000)
 		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
 		c := gossiptest.NewCluster(s, 12, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval = 0
 			if h.Index() == second {
 				cfg.NodeID = memberID
@@ -150,7 +150,7 @@ func TestLeaveAtNewAddress(t *testing.T) {
 		s.SkipCheck()              // the process that has left no longer converges
 		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval = 0
 			if h.Index() == after && h.Run() == 1 {
 				cfg.ClusterID, cfg.Store = "unused", nil
@@ -187,7 +187,7 @@ func TestLeaveAtNewAddress(t *testing.T) {
 func TestCutWhilePeerStops(t *testing.T) {
 	gossiptest.RunSeeds(t, 30, func(s *gossiptest.Sim) {
 		s.SkipCheck() // the cut does not heal
-		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, h.Config())} })
+		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, nodetest.ConfigWithStore(h))} })
 		s.RunFor(10 * time.Second)
 		s.At(s.Now()+time.Duration(s.Rand().Int64N(int64(5*time.Millisecond))), func() { c.Partition(2) })
 		_ = c.App(0).Shutdown(s.Context()) // may have chosen the node that is cut off
@@ -205,7 +205,7 @@ func TestCutWhilePeerStops(t *testing.T) {
 func TestLastNodeAfterPowerOffs(t *testing.T) {
 	gossiptest.RunSeeds(t, 10, func(s *gossiptest.Sim) {
 		s.SkipCheck() // no node remains
-		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, h.Config())} })
+		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, nodetest.ConfigWithStore(h))} })
 		s.RunFor(10 * time.Second)
 		c.Crash(0)
 		s.RunFor(time.Minute)

@@ -33,7 +33,7 @@ func (g lingering) Run(ctx context.Context) error {
 func newLoggedCluster(s *gossiptest.Sim, n int) *loggedCluster {
 	c := &loggedCluster{s: s, logs: make([]*nodetest.Log, n)}
 	c.Cluster = gossiptest.NewCluster(s, n, func(h *gossiptest.Host) lingering {
-		cfg := h.Config()
+		cfg := nodetest.ConfigWithStore(h)
 		cfg.Name = fmt.Sprint("pod-", h.Index())
 		c.logs[h.Index()] = recordLog(&cfg)
 		g := nodetest.New(s, cfg)

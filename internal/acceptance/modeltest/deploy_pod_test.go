@@ -156,7 +156,7 @@ func (p *pod) Config() gossip.Config {
 	cfg.Interval, cfg.Limits = 0, p.spec.limits
 	cfg.Limits.Tombstones = p.spec.tombstones
 	cfg.Resolvers = []resolver.Resolver{resolver.Func(p.fleet.resolve)}
-	cfg.Store = &store{host: cfg.Store, disk: p.disk}
+	cfg.Store = &store{host: p.host.Store(), disk: p.disk}
 	return cfg
 }
 

@@ -48,7 +48,7 @@ func TestJoinsBackOffWhileSeedHangs(t *testing.T) {
 					if h.Index() == 2 {
 						seeds = []transport.Addr{at("hang"), at("n1")}
 					}
-					cfg.Store, cfg.DialOnly = nil, h.Index() == 1
+					cfg.DialOnly = h.Index() == 1
 					cfg.Transport, cfg.Resolvers = hangingTransport{cfg.Transport}, []resolver.Resolver{resolver.Static(seeds...)}
 					return nodetest.New(s, cfg)
 				})

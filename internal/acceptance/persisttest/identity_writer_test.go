@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // A rival is a node whose ID another process may use.
@@ -82,7 +83,7 @@ func TestSkipGoneAfterRaisedIncarnation(t *testing.T) {
 		t.Run(fmt.Sprint(steps), func(t *testing.T) {
 			gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
 				c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *rival {
-					cfg := h.Config()
+					cfg := nodetest.ConfigWithStore(h)
 					if h.Index() < 3 {
 						cfg.NodeID = gossip.NodeID(h.Index() + 1) // the copies of host 2 win ties
 						return startRival(s, cfg)
@@ -121,7 +122,7 @@ func TestSkipGoneAfterRename(t *testing.T) {
 			gossiptest.RunSeeds(t, 8, func(s *gossiptest.Sim) {
 				saved := map[string][]byte{}
 				c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *rival {
-					cfg := h.Config()
+					cfg := nodetest.ConfigWithStore(h)
 					switch h.Index() {
 					case 0:
 						cfg.NodeID, cfg.KeepNodeID = 0, true

@@ -37,7 +37,7 @@ func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
 		const hosts, barred, rounds = 5, 4, 4
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) persistentHost {
 			cfg := h.Config()
-			cfg.KeepInfos = []string{"kept:", gossip.KeyBarredPrefix + ":"}
+			cfg.Store, cfg.KeepInfos = h.Store(), []string{"kept:", gossip.KeyBarredPrefix + ":"}
 			g := nodetest.New(s, cfg)
 			return persistentHost{g}
 		})

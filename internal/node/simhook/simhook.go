@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -82,6 +83,11 @@ type Machine interface {
 	// AttachStore returns the store that a node of the process uses in place of s, which is not nil. It does not call s.
 	AttachStore(s Store) storage.Store
 
+	// AttachTransport is called when a node begins to run on a transport that is not the Machine's, and that therefore survives
+	// a crash. The node advertises addr. Once the process has exited, the Machine calls onExit on a new goroutine, unless it has
+	// killed the node's goroutines.
+	AttachTransport(addr transport.Addr, onExit func())
+
 	// NoteStart is called when a node of the process begins to run. It takes no lock.
 	NoteStart()
 
@@ -98,6 +104,27 @@ func MachineOf(c clock.Clock, t transport.Transport) Machine {
 	}
 	return m
 }
+
+// IsMachineTransport reports whether t is or wraps a transport that a Machine provides. It calls the Unwrap methods of t.
+func IsMachineTransport(t transport.Transport) bool {
+	for layer := range plugin.Layers(t) {
+		_, isMachine := layer.(Machine)
+		if _, isLabel := layer.(machineTransport); isMachine && !isLabel {
+			return true
+		}
+	}
+	return false
+}
+
+// HostResolver is an optional interface of a resolver.Resolver that lists simulated hosts by the addresses of their own transports.
+type HostResolver interface {
+	// ForNetwork returns the resolver that a node with another transport uses instead. It lists the addresses that the nodes
+	// on those hosts advertise in the given network.
+	ForNetwork(network NetworkName) resolver.Resolver
+}
+
+// A NetworkName is the network of a transport.Addr. It has its own type so that only this module can implement [HostResolver].
+type NetworkName string
 
 // WithMachine returns a wrapper of t that belongs to m.
 func WithMachine(t transport.Transport, m Machine) transport.Transport { return machineTransport{t, m} }

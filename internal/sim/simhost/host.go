@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // Host is a simulated machine. The World wakes its goroutines one at a time.
@@ -27,6 +28,9 @@ type Host struct {
 	runs  []*Run // processes whose function has not returned yet, including crashed ones
 
 	attached atomic.Pointer[attachedStores] // nil until a node has a store other than that of the host
+
+	// advertised holds the address of the host's latest node with a transport of the application, by network. It outlasts the runs.
+	advertised map[string]transport.Addr
 
 	used    Usage
 	hasNode atomic.Bool   // Usage.Node, which is set without a lock
@@ -71,6 +75,7 @@ type Run struct {
 	hasStarted bool           // see AwaitStart
 	onStart    func()         // wakes the caller of AwaitStart; may be nil
 	onKill     []func()       // see Clock.OnKill
+	onExit     []func()       // see Clock.AttachTransport
 	joins      []func()       // callbacks that wake callers of Join when the function has returned
 	timers     []*timer       // armed timers
 	starting   []*func()      // goroutines that have not started yet
@@ -318,6 +323,7 @@ func (r *Run) kill() {
 		go p.f() // the command has no effect now, but its caller may be waiting for a reply
 	}
 	r.posts = nil
+	r.announceExit()
 	r.stop()
 }
 

@@ -91,7 +91,8 @@ func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) 
 		case !ok:
 			k.err = fmt.Errorf("%w: no such address", errFailed)
 			if target != nil {
-				k.err = fmt.Errorf("%w: no such address", syscall.EHOSTUNREACH)
+				k.err = fmt.Errorf("%w: no such address; dial and advertise the name of a simulated host, such as %q, or its IP address",
+					syscall.EHOSTUNREACH, Name(r.host.id)+":80")
 			}
 			return true
 		}

@@ -148,10 +148,19 @@ func StopUnconfirmed(t testing.TB, stop func() error) {
 	}
 }
 
-// NewCluster starts n simulated nodes. If configure is not nil, it edits the configuration of each node at each start.
+// ConfigWithStore returns the configuration of a node that has the store of h. The node persists its incarnation, its peers and
+// the bans, but no entries unless the caller changes KeepInfos.
+func ConfigWithStore(h *gossiptest.Host) gossip.Config {
+	cfg := h.Config()
+	cfg.Store, cfg.KeepInfos = h.Store(), []string{"-"}
+	return cfg
+}
+
+// NewCluster starts n simulated nodes from [ConfigWithStore]. If configure is not nil, it edits the configuration of each node at
+// each start.
 func NewCluster(s *gossiptest.Sim, n int, configure func(*gossip.Config)) *gossiptest.Cluster[*gossip.Gossip] {
 	return gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
-		cfg := h.Config()
+		cfg := ConfigWithStore(h)
 		if configure != nil {
 			configure(&cfg)
 		}

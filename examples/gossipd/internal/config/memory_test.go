@@ -88,8 +88,7 @@ func TestResize(t *testing.T) {
 			total = step.total << 20
 			log.Reset()
 			mu.Unlock()
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 			if got := log.String(); applied != step.heap<<20 || !strings.Contains(got, step.want) ||
 				strings.Count(got, "\n") != min(len(step.want), 1) {
 				t.Errorf("at %d MiB, the runtime's limit is %d MiB and the log is %q, want %d and %q",

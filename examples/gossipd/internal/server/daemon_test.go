@@ -79,8 +79,7 @@ func launchDaemon(t *testing.T, network *gossiptest.Network, name string, config
 
 // settle waits until all nodes have received the writes so far.
 func settle() {
-	time.Sleep(200 * time.Millisecond)
-	synctest.Wait()
+	synctest.Sleep(200 * time.Millisecond)
 }
 
 func (d *daemon) Accept() (net.Conn, error) {

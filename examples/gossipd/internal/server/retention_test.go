@@ -22,8 +22,7 @@ func TestRetention(t *testing.T) {
 		})
 		check := func(prefix string, seconds float64) { // -1 seconds means that the field is absent
 			t.Helper()
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 			shown, err := d.status(httptest.NewRequest(http.MethodGet, "/v1/status", nil))
 			if err != nil {
 				t.Fatal(err)

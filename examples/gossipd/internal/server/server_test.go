@@ -227,11 +227,10 @@ func TestHealth(t *testing.T) {
 	g, view := newNode(t, gossip.Config{})
 	mux := http.NewServeMux()
 	addHealth(mux, g)
-	server := httptest.NewServer(mux)
-	defer server.Close()
+	server := httptest.NewTestServer(t, mux)
 	want := func(path string, code int, text string) {
 		t.Helper()
-		resp, err := (&http.Client{Timeout: time.Minute}).Get(server.URL + path)
+		resp, err := server.Client().Get("http://localhost" + path)
 		if err != nil {
 			t.Fatal(err)
 		}
