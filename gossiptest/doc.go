@@ -29,7 +29,8 @@
 //
 // # Warnings
 //
-// A test can pass because one of its steps had no effect, such as a partition with all nodes on one side. This package
+// A simulation fails if a function passed to [Sim.At] never runs, or if none of its faults has an effect; see [Sim.AllowNoEffect].
+// A test can still pass because one of its steps had no effect, such as a partition with all nodes on one side. This package
 // warns about such steps when the test ends, and names the remedy. "go test ./..." hides the warnings of a test that
 // passes, so read them with -v. See "Warnings" in docs/reference/testing.md for the list, and for those that can fail a test.
 //

@@ -121,7 +121,10 @@ func TestNetworkFaultsSpareLoopback(t *testing.T) {
 		{Kind: fault.Reorder, Amount: 0.9},
 	} {
 		f.For = time.Minute
-		faults[f.Kind.String()] = func(s *Sim) { s.Faults(f) }
+		faults[f.Kind.String()] = func(s *Sim) {
+			s.AllowNoEffect()
+			s.Faults(f)
+		}
 	}
 	for name, begin := range faults {
 		t.Run(name, func(t *testing.T) {

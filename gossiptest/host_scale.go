@@ -5,6 +5,7 @@ package gossiptest
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
@@ -68,6 +69,9 @@ func (c *Cluster[A]) Remove(i int) error {
 	name := simhost.Name(sl.index)
 	s.mu.Lock()
 	wasRemoved := sl.isRemoved.Swap(true)
+	if !wasRemoved {
+		sl.removedAt = s.Now()
+	}
 	sl.stopped = true
 	s.updateSeeds()
 	s.mu.Unlock()
@@ -95,6 +99,11 @@ func (c *Cluster[A]) Remove(i int) error {
 }
 
 func (c *Cluster[A]) isRemoved(i int) bool { return c.slot(i).isRemoved.Load() }
+
+// wasRemovedBy reports whether the test had called Remove for the i'th host at time t. Sim.mu must be held.
+func (c *Cluster[A]) wasRemovedBy(i int, t time.Duration) bool {
+	return c.isRemoved(i) && c.slot(i).removedAt <= t
+}
 
 // serves reports whether the i'th host is up, and is not being removed.
 func (c *Cluster[A]) serves(i int) bool { return !c.isRemoved(i) && c.Up(i) }

@@ -82,6 +82,7 @@ func TestSavedFailureIsReplayedFirst(t *testing.T) {
 		t: t, name: "TestOfUser", settings: settings{runs: 3, shrink: true, save: true}, dir: filepath.Join(t.TempDir(), "kept"), hangTimeout: defaultHangTimeout,
 		body: func(s *Sim) {
 			runs++
+			s.AllowNoEffect()
 			s.Faults(fault.Fault{Kind: fault.Loss, At: time.Second, For: time.Second, Amount: 0.1})
 			s.RunFor(3 * time.Second)
 			if bug && len(s.schedule) > 0 {

@@ -23,9 +23,14 @@ type helperSet struct{ names sync.Map }
 
 // caller returns the place from which the test called this package, as in "orders_test.go:12: ". It returns "" if
 // the goroutine is not running any code of the test.
-func (h *helperSet) caller() (place string) {
+func (h *helperSet) caller() string {
 	pcs := make([]uintptr, 64)
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])
+	return h.placeOf(pcs[:runtime.Callers(2, pcs)])
+}
+
+// placeOf is like caller for a call stack that runtime.Callers has recorded.
+func (h *helperSet) placeOf(pcs []uintptr) (place string) {
+	frames := runtime.CallersFrames(pcs)
 	for more := true; more; {
 		var f runtime.Frame
 		if f, more = frames.Next(); isHarness(f) {

@@ -110,7 +110,8 @@ func TestWarning(t *testing.T) {
 	if os.Getenv("GOSSIPTEST_TEST_WARNING") != "" {
 		RunSeeds(t, 3, func(s *Sim) {
 			NewCluster(s, 2, newIdle)
-			s.Faults(crashOf(0, time.Second))
+			s.Faults(crashOf(0, time.Second), crashOf(1, time.Minute))
+			s.RunFor(2 * time.Second)
 		})
 		return
 	}

@@ -15,6 +15,8 @@ import (
 //
 // A fault names hosts by [Host.Index], and may name one that [Cluster.Add] has yet to create. It then affects the host from
 // its creation on, except that it stops only hosts that exist when it begins. The run fails if the host is never created.
+//
+// The test fails if none of its faults has an effect, for example because it returns before they begin; see [Sim.AllowNoEffect].
 func (s *Sim) Faults(faults ...fault.Fault) { s.addFaults(faults, true) }
 
 // addFaults implements Faults. chosen is false if Chaos drew the faults.

@@ -1,14 +1,11 @@
 package gossiptest
 
-// This file detects scheduled functions and checks that have done nothing, whatever the code under test is. It takes no lock
+// This file detects checks that have done nothing, whatever the code under test is. It takes no lock
 // during a run, because that would change the schedule of a seed under the runtime overlay.
 
 import (
 	"fmt"
-	"path/filepath"
 	"reflect"
-	"runtime"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -54,45 +51,13 @@ func (l *siteList) earliest(isIdle func(*callSite) bool) (found *callSite) {
 	return found
 }
 
-// A funcCode identifies all closures of one function. It is the key of a call to At or Interleave.
-type funcCode uintptr
-
-// String identifies the function by its position, or by its name if it is a method value, which has no position.
-func (code funcCode) String() string {
-	f := runtime.FuncForPC(uintptr(code))
-	if f == nil {
-		return "a nil function"
-	}
-	if file, line := f.FileLine(uintptr(code)); filepath.Ext(file) == ".go" {
-		return fmt.Sprintf("the function at %s:%d", filepath.Base(file), line)
-	}
-	return filepath.Base(f.Name())
-}
-
-// track returns a function that calls f, which is due at the given time, and records that it has done so.
-func (s *Sim) track(due time.Duration, f func()) func() {
-	site := s.appointments.find(firstCall{key: funcCode(reflect.ValueOf(f).Pointer()), called: s.Now(), due: due})
-	return func() {
-		site.hasRun.Store(true)
-		f()
-	}
-}
-
-// idleSteps returns the warnings about the functions and checks of a run that has ended. s.mu must be held.
+// idleSteps returns the warnings about the checks of a run that has ended. s.mu must be held.
 func (s *Sim) idleSteps() (list []warning) {
 	end := s.coverage.returned
 	add := func(what, format string, args ...any) {
 		list = append(list, warning{what: what, detail: fmt.Sprintf(format, args...), advisory: true, needsAllRuns: true})
 	}
 
-	// A function that is due after the end may be a deadline, unless the test lets no time pass or the function is Cluster.Heal.
-	isForgotten := func(site *callSite) bool {
-		return !site.hasRun.Load() && (site.called == end || strings.HasSuffix(fmt.Sprint(site.key), ".Heal-fm"))
-	}
-	if site := s.appointments.earliest(isForgotten); site != nil {
-		add("a function passed to At never ran", "the test returned at %v, and %v was due at %v; if it should run, call Sim.RunFor to get there",
-			end, site.key, site.due)
-	}
 	if site := s.invariants.earliest(func(site *callSite) bool { return site.called == end }); site != nil {
 		add("an invariant was checked at only one instant", "%v%q was added at %v, when the test returned; "+
 			"Always and Never cover only the time that passes after the call", site.key, site.what, end)

@@ -118,6 +118,7 @@ const day = 24 * 60 * 60
 //     internal/sim/simhost/faults.go, which gossiptest.Weather also uses. For sim/search to support it too, apply it in
 //     Set.Disturb in internal/sim/activefaults instead, and add it to the kinds that sim/search allows.
 //   - If it acts between two sets of nodes, or ignores Nodes, add it to the lists in gossiptest/sim_fault_mistakes.go.
+//   - If some Amount has no effect, add it to hasNeutralAmount in gossiptest/sim_effects.go.
 //   - Add it to the tests that list every kind. They fail until you do.
 var specs = [...]spec{
 	Partition:     {name: "partition", target: onNetwork, nodes: true},

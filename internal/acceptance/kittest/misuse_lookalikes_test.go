@@ -88,6 +88,7 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 			clk.Now() // as a token bucket does
 		}},
 		{"At as a deadline", silent, "", strictRun(func(s *gossiptest.Sim, _ cluster) {
+			s.AllowNoEffect()
 			s.At(time.Hour, func() { s.Fatal("too slow") })
 		})},
 		{"At that repeats", silent, "", strictRun(func(s *gossiptest.Sim, _ cluster) {
@@ -157,7 +158,8 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 			}
 		})},
 		{"end before the last fault", advisory, "faults never began", simulate(2, func(s *gossiptest.Sim, _ cluster) {
-			s.Faults(fault.Fault{Kind: fault.Crash, At: time.Hour, Nodes: []int{0}})
+			s.Faults(fault.Fault{Kind: fault.Crash, Nodes: []int{0}}, fault.Fault{Kind: fault.Crash, At: time.Hour, Nodes: []int{0}})
+			s.RunFor(time.Millisecond)
 		})},
 		{"power loss without files", silent, "", strictRun(func(s *gossiptest.Sim, c cluster) {
 			c.PowerOff(0)

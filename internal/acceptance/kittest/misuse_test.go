@@ -343,20 +343,24 @@ func TestMisuseOfSimulator(t *testing.T) {
 			c.Partition(0)
 			s.Faults(oneSecond(partitionOf(1)))
 		})},
-		{"At without RunFor", advisory, `never ran.*misuse_test.go:\d+ was due at 1m0s;.*call Sim.RunFor`, simulate(1, func(s *gossiptest.Sim, _ cluster) {
+		{"At without RunFor", failing, `misuse_test.go:\d+: .*did not run.*was due at 1m0s.*call Sim.RunFor`, simulate(1, func(s *gossiptest.Sim, _ cluster) {
 			s.At(time.Minute, func() { s.Log("checked") })
 		})},
-		{"method after the end", advisory, `never ran.*Heal`, strictRun(func(s *gossiptest.Sim, c cluster) { s.At(time.Minute, c.Heal) })},
-		{"partition without a duration", advisory, "partition lasted no time.*set Fault.For", inject(partitionOf(0))},
-		{"loss without a duration", advisory, "loss lasted no time", inject(fault.Fault{Kind: fault.Loss, Amount: 0.5})},
-		{"fault on all hosts", advisory, "partition separated no nodes", inject(oneSecond(partitionOf(0, 1, 1)))},
-		{"flap of all hosts", advisory, "flap separated no nodes",
+		{"method after the end", failing, `did not run.*returned at 2s`, strictRun(func(s *gossiptest.Sim, c cluster) { s.At(time.Minute, c.Heal) })},
+		{"partition without a duration", failing, "partition lasted no time.*set Fault.For", inject(partitionOf(0))},
+		{"loss without a duration", failing, "loss lasted no time", inject(fault.Fault{Kind: fault.Loss, Amount: 0.5})},
+		{"fault on all hosts", failing, "partition separated no nodes", inject(oneSecond(partitionOf(0, 1, 1)))},
+		{"flap of all hosts", failing, "flap separated no nodes",
 			inject(fault.Fault{Kind: fault.Flap, For: time.Second, Every: time.Second, Nodes: []int{0, 1}})},
-		{"cut of a host from itself", advisory, "oneway separated no nodes",
+		{"cut of a host from itself", failing, "oneway separated no nodes",
 			inject(fault.Fault{Kind: fault.OneWay, For: time.Second, Nodes: []int{0}, To: []int{0}})},
 		{"Partition of all hosts", advisory, "separated no nodes", strictRun(func(_ *gossiptest.Sim, c cluster) { c.Partition(0, 1) })},
 		{"Partition of the only host", advisory, "separated no nodes", simulate(1, func(_ *gossiptest.Sim, c cluster) { c.Partition(0) })},
 		{"idle fault among others", advisory, "lasted no time", inject(partitionOf(0), oneSecond(partitionOf(0)))},
+		{"crash that misses an added host", advisory, "crash missed an added host.*n2 did not exist", strictRun(func(s *gossiptest.Sim, c cluster) {
+			s.Faults(fault.Fault{Kind: fault.Crash, For: time.Second, Nodes: []int{1, 2}})
+			s.At(time.Second/2, func() { c.Add() })
+		})},
 		{"idle fault in one run", advisory, "separated no nodes in 1 of 2 runs", strictRun(func(s *gossiptest.Sim, c cluster) {
 			c.Partition(0, int(s.Seed()%2)) // only the first seed is odd
 		})},

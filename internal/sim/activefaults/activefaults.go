@@ -54,7 +54,7 @@ func (l *Set) Active(i int) bool { return l.active[i] }
 // Begin begins the i-th fault. A flapping fault changes its phase until it ends, but not at or after the time until.
 func (l *Set) Begin(i int, until time.Duration) {
 	l.active[i], l.off[i] = true, false
-	if f := l.Fault(i); stopsNodes(f.Kind) {
+	if f := l.Fault(i); StopsNodes(f.Kind) {
 		for _, n := range f.Nodes {
 			l.down[n]++
 			l.effects.Crash(f.Kind, n)
@@ -82,7 +82,7 @@ func (l *Set) phase(i int, until time.Duration) {
 func (l *Set) End(i int) {
 	f, was := l.Fault(i), l.active[i]
 	l.active[i] = false
-	if was && stopsNodes(f.Kind) {
+	if was && StopsNodes(f.Kind) {
 		for _, n := range f.Nodes {
 			l.down[n]--
 			l.effects.Recover(f.Kind, n, l.down[n] == 0)
@@ -92,7 +92,8 @@ func (l *Set) End(i int) {
 	}
 }
 
-func stopsNodes(k fault.Kind) bool {
+// StopsNodes reports whether a fault of kind k stops its nodes when it begins, and restarts them when it ends.
+func StopsNodes(k fault.Kind) bool {
 	return k == fault.Crash || k == fault.Wipe || k == fault.Silence || k == fault.Restart || k == fault.PowerLoss
 }
 

@@ -29,6 +29,7 @@ func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 		i := w.faults.Add(f)
 		w.life = life
 		w.net.After(f.At-w.net.Now(), w.unlessPreview(func() {
+			w.noteStrike(i)
 			w.faults.Begin(i, f.End())
 			w.net.After(f.For, func() { w.faults.End(i) })
 		}))

@@ -119,6 +119,7 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 	w.starting.Add(1)
 	h.run = r
 	h.runs = append(h.runs, r)
+	w.updateStrikes(func(s *Strike) { s.Up = append(s.Up, h.id) })
 	r.task(0, simnet.Begin, "run", 0, func() {
 		r.begun = true
 		go r.withLabels(func() {
@@ -230,6 +231,7 @@ func (r *Run) Crash(silence bool) {
 		return
 	}
 	r.crashed = !r.ended
+	w.updateStrikes(func(s *Strike) { s.Crashed = append(s.Crashed, r.host.id) })
 	if silence {
 		w.net.Silence(r.host.id)
 		for _, id := range slices.Sorted(maps.Keys(r.endpoint.conns)) {

@@ -103,6 +103,7 @@ type World struct {
 	net      *simnet.Net
 	hosts    []*Host
 	faults   *activefaults.Set
+	strikes  []Strike
 	life     Lifecycle
 	stale    []int // the outdated seeds that resolvers return during a fault.ResolverStale
 	log      Log
@@ -175,6 +176,7 @@ func (w *World) Grow(hosts int, sibling *Host) (first int) {
 	first = len(w.hosts)
 	w.net.Grow(hosts)
 	w.addHosts(hosts, g)
+	w.updateStrikes(func(s *Strike) { s.Hosts = len(w.hosts) })
 	w.updateSynced()
 	w.applyFaults() // active faults apply to new hosts, too
 	return first
