@@ -112,7 +112,15 @@ func (c from[T]) AfterFunc(d time.Duration, f func()) Timer { return c.afterFunc
 // Mock can also hang when a channel-based timer is reset before its channel is read. That does not affect Wrap,
 // which uses only AfterFunc.
 //
-// A node accepts the contexts of the Mock's WithTimeout and WithDeadline; docs/reference/testing.md lists the limitations.
+// A node accepts the contexts of the Mock's WithTimeout and WithDeadline. Such a context cancels a call and its handler
+// when the Mock reaches the deadline, with these limitations:
+//   - The handler sees the deadline only if it is over a second ahead of the real time, and is then also canceled at
+//     that real time. If the Mock's time is in the past, context.WithTimeout sets no timer, so derive further timeouts
+//     with the Mock too.
+//   - A node does not recognize a context of your own type that holds the Mock's context in a named field. A node on
+//     the system clock takes its deadline for a real one, and a call or a shutdown can then hang. To avoid that, give
+//     the nodes the manual clock too.
+//   - The context's Err method has a data race, so call it only after Done is closed, as a node does.
 func Wrap(c bclock.Clock) Clock {
 	wrapped := From(c.Now, c.AfterFunc)
 	if m, ok := c.(*bclock.Mock); ok {

@@ -35,7 +35,7 @@ func TestLinks(t *testing.T) {
 // messages, so a page that has moved must leave a file that leads to its subject.
 func TestCitedPages(t *testing.T) {
 	cited := map[string]string{}
-	for _, page := range strings.Fields(`architecture benchmarks convergence glossary operations packages plugins protocol
+	for _, page := range strings.Fields(`architecture benchmarks convergence glossary operations plugins protocol
 		testing tutorial upgrading verification guide/discovery guide/durability guide/entries guide/events guide/failures
 		guide/from-cockroachdb guide/from-memberlist guide/from-redis guide/lifecycle guide/limits guide/metrics
 		guide/patterns guide/presence guide/ratelimit guide/zones`) {
@@ -75,11 +75,7 @@ func TestNamedTests(t *testing.T) {
 }
 
 func TestReadme(t *testing.T) {
-	sources := []string{
-		"examples/hello/main.go",
-		"gossiptest/docs_readme_test.go",
-	}
-	for _, err := range doccheck.Shown(root, "README.md", sources...) {
+	for _, err := range doccheck.Shown(root, "README.md", "examples/hello/main.go") {
 		t.Error(err)
 	}
 }
@@ -104,8 +100,9 @@ func TestGuide(t *testing.T) {
 	sources = append(sources, "examples/service/main.go", "examples/service/presence.go", "examples/service/blocklist.go",
 		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go",
 		"examples/plugins/testdata/guide/workers/main.go", "examples/plugins/testdata/guide/settings/main.go")
+	topics := []string{"docs/entries.md", "docs/durability.md", "docs/limits.md", "docs/lifecycle.md", "docs/failures.md", "docs/patterns.md"}
 	for _, page := range pages(t, root) {
-		if dir := path.Dir(page); dir != "docs/guide" && dir != "docs/reference" {
+		if dir := path.Dir(page); dir != "docs/guide" && dir != "docs/reference" && !slices.Contains(topics, page) {
 			continue
 		}
 		for _, err := range doccheck.Shown(root, page, sources...) {

@@ -1,7 +1,6 @@
 package doccheck_test
 
 import (
-	"io/fs"
 	"os/exec"
 	"slices"
 	"strings"
@@ -25,23 +24,6 @@ func TestPackages(t *testing.T) {
 	for _, dir := range dirs {
 		for _, err := range append(doccheck.Comments(root, dir), doccheck.Examples(root, dir)...) {
 			t.Error(err)
-		}
-	}
-}
-
-// TestPackageTable checks that docs/packages.md links to every public package.
-func TestPackageTable(t *testing.T) {
-	page, err := fs.ReadFile(root, "docs/packages.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	dirs, err := doccheck.Packages(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, dir := range dirs {
-		if dir != "." && !strings.HasPrefix(dir, "examples/") && !strings.Contains(string(page), "](../"+dir+")") {
-			t.Errorf("docs/packages.md has no link to %s", dir)
 		}
 	}
 }
