@@ -23,7 +23,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestD01 to TestD28 each check one of the design decisions listed in docs/guide/from-cockroachdb.md. They are
+// TestD01 to TestD28 each check one of the design decisions listed in docs/from-others.md. They are
 // spread over this package and internal/core.
 
 // TestD02NegativeTTLIsAnError checks that a write with a negative TTL fails and stores nothing, and that an entry

@@ -60,7 +60,7 @@
 // # CockroachDB API
 //
 // The package also provides the API of CockroachDB's gossip package, which is fully supported.
-// docs/guide/from-cockroachdb.md lists the differences.
+// docs/from-others.md lists the differences.
 //
 //   - Starting: [New], [Gossip.Start], [Gossip.SetResolvers] and [Gossip.Connected].
 //   - Entries: [Gossip.AddInfo], [Gossip.AddInfoProto], [Gossip.GetInfo], [Gossip.GetInfoProto] and
@@ -93,11 +93,13 @@
 //
 // All nodes resolve conflicting writes to a key in the same way: the write with the later timestamp wins, and ties go
 // to the higher node ID. A write supersedes every value of its key that the writer could have read, even if the clocks
-// are wrong. A versioned write is different, because the application supplies its timestamp in [WriteOptions.Version].
+// are wrong: timestamps come from a hybrid logical clock, which follows wall time but stays ahead of the timestamps
+// that the node has seen. A versioned write is different, because the application supplies its timestamp in
+// [WriteOptions.Version].
 //
 // A deletion is a write that leaves a tombstone. The tombstone does not expire, and rejects older
 // values and older versions of the key. Nodes evict tombstones beyond a budget, but keep those that an absent node needs
-// (see [Limits.Tombstones]). See "Timestamps" and "Deletions" in gossip/DESIGN.md.
+// (see [Limits.Tombstones]).
 //
 // # Ordering
 //
@@ -127,23 +129,39 @@
 //
 // Callbacks, the [Observer] and the log handler may call the node's methods, except for those that wait for callbacks,
 // such as [Gossip.Sync] and [Gossip.Shutdown]. Those methods also deadlock if the caller holds a lock that a callback
-// needs. A callback that is slow or panics does not delay the node or other callbacks. The [Config.Clock], however,
-// must not block, panic or call the node's methods. See "Goroutines and blocking" in gossip/DESIGN.md.
+// needs. They run outside the node's event loop, with no lock held, so one that is slow or panics does not delay the
+// node or other callbacks. Panics are recovered, and counted in [Stats].
+//
+// A slow transport, resolver or store delays only the work that needs its result. The [Config.Clock], however, is
+// called from the event loop and under locks, so it must not block, panic or call the node's methods. The same applies
+// to the few methods of other plugins that only report or change a setting, such as MaxFrame and OnRefused of a
+// transport.
 //
 // # Limits
 //
 // A write that exceeds one of the [Limits] returns an error that can be matched with [errors.Is]. If there is no caller
 // to return an error to, the node logs the problem, counts it in [Stats] and reports it to the Observer. The node does
-// not remove live entries to make room for others. See "What the limits count" in gossip/DESIGN.md.
+// not remove live entries to make room for others.
+//
+// A node checks the size of everything that a peer sends before it allocates memory, and closes the link to a peer that
+// violates the protocol. A slow peer causes no backlog in memory, because it receives only the latest value of each
+// key.
 //
 // # Restarts
 //
 // A node can be restarted immediately with the same ID, even without any stored state. Each run of a node is called an
-// incarnation. Two nodes must not run with the same ID at the same time. If they do, one of them normally stops with
-// [ErrDuplicateNodeID]. See "Restarts and duplicate IDs" in gossip/DESIGN.md.
+// incarnation. With a [Config.Store], the cluster orders the incarnations correctly even if the clock was set back.
+//
+// Two nodes must not run with the same ID at the same time. If they do, the one that started later stops with
+// [ErrDuplicateNodeID], and the error gives the other node's address. There are three exceptions:
+//
+//   - A node that was suspended, or cut off from all of its peers, yields to a replacement that has been running for
+//     more than five times [Timers.Ping].
+//   - With [Config.KeepNodeID], a node that has only just joined takes a new ID instead of stopping.
+//   - Two nodes that have no resolvers and only dial-only peers may never learn of each other, so both keep running.
 //
 // # Source files
 //
 // The files named loop*.go, submit*.go, link_*.go, shared_*.go and wiring.go are private to the implementation, and
-// docs/architecture.md describes them.
+// docs/internals/architecture.md describes them.
 package gossip

@@ -71,8 +71,9 @@ var (
 	ErrOtherStore = infodb.ErrOtherStore
 
 	// ErrBadKey means that a key is empty, longer than [Limits.Key] or not valid UTF-8, that it is reserved for
-	// the node's own use (see "Reserved keys" in docs/reference/entries.md), or that it is derived from a suffix
-	// with a colon (see [Key.For]).
+	// the node's own use, or that it is derived from a suffix with a colon (see [Key.For]). The reserved keys are
+	// "cluster-id", "sentinel" and "network-uptime", and those of the exact forms "node:<id>", "suspect:<id>:<time>",
+	// "duplicate:<id>", "barred:<id>" and "~event:<topic>:<number>:<number>", where "@" may precede the first number.
 	ErrBadKey = errors.New("gossip: bad key")
 
 	// ErrTooLarge means that a value exceeds a size limit, such as [Limits.Value], [KeyOptions.MaxSize] or

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// The pages limits.md, logs.md, from-etcd.md and from-redis.md in docs/guide quote code from this file. Package doccheck
+// The pages limits.md, logs.md and from-others.md in docs quote code from this file. Package doccheck
 // verifies that they match.
 
 // A node logs to standard error, and refuses a write that would exceed Limits.Bytes.

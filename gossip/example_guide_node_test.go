@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
+// The pages in docs quote code from this file. Package doccheck verifies that they match.
 
 // A node from grapevine.Start writes typed and ephemeral entries, and refuses a write that exceeds a limit.
 func Example_startedNode() {

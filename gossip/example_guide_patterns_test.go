@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 )
 
-// This example shows some of the patterns of docs/guide/patterns.md.
+// This example shows some of the patterns of docs/patterns.md.
 func Example_guidePatterns() {
 	ctx := context.Background()
 	g, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: memnet.New(clock.System(), nil).Listen("a")})

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// docs/guide/durability.md quotes code from this file. Package doccheck verifies that they match.
+// docs/durability.md quotes code from this file. Package doccheck verifies that they match.
 
 // Entries under the prefixes in KeepInfos survive a restart of the whole cluster.
 func Example_keepInfos() {

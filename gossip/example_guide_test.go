@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
+// The pages in docs quote code from this file. Package doccheck verifies that they match.
 
 // exampleNode returns a node on the in-memory network net. The node is not running yet.
 func exampleNode(net *gossiptest.Network, id gossip.NodeID) *gossip.Gossip {

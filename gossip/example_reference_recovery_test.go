@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// Pages in docs/guide and docs/reference quote code from this file. Package doccheck verifies that they match.
+// Pages in docs quote code from this file. Package doccheck verifies that they match.
 
 // checkStore returns nil if the node is ready and its store accepts writes.
 func checkStore(ctx context.Context, node *grapevine.Node) error {

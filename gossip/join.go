@@ -17,8 +17,15 @@ import (
 // cluster. If each of them already has peers, their clusters merge. Join tries the addresses in order, and stops at the
 // first that succeeds. Give ctx a deadline, because Join has no overall time limit.
 //
-// The other members and entries may still be on their way when Join returns. The address does not become a seed. See
-// "Joining on demand" in gossip/DESIGN.md for what Join guarantees, and for how the nodes reconnect later.
+// When Join returns nil, this node has the descriptor of the returned peer, unless the peer has no ID. The other
+// members and entries may still be on their way, in both directions. The two nodes need not have a link: Join opens
+// none to a node that is already a member, and if the node at the address has no free connection slot, Join links to a
+// peer that it suggests.
+//
+// The address does not become a seed. The nodes now know each other as members, so they reconnect after a partition of
+// up to an hour, and after a restart if they have a [Config.Store].
+//
+// Join waits for the node to start. Concurrent calls share four dials at a time, and further calls wait.
 //
 // The error joins one error for each address, which wraps one of the following. The error for an address is a
 // [*RefusedError] if the node there has identified itself.

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestCeilingsInGuide compares the tables in docs/reference/limits.md with the code. Most of the figures are unexported, so it
+// TestCeilingsInGuide compares the tables in docs/limits.md with the code. Most of the figures are unexported, so it
 // reads their definitions from the source files.
 func TestCeilingsInGuide(t *testing.T) {
 	// Each definition is a file, and the text that precedes a constant expression in it.
@@ -57,7 +57,7 @@ func TestCeilingsInGuide(t *testing.T) {
 	}
 	units := map[string]int64{"": 1, "bytes": 1, "kB": 1000, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
 	for row, at := range definitions {
-		cell := find("../docs/reference/limits.md", `\n\| `+regexp.QuoteMeta(row)+`[^|]*\| ([\d,]+) (\w*)`)
+		cell := find("../docs/limits.md", `\n\| `+regexp.QuoteMeta(row)+`[^|]*\| ([\d,]+) (\w*)`)
 		got, _ := strconv.ParseInt(strings.ReplaceAll(cell[1], ",", ""), 10, 64)
 		expr := find(at[0], strings.ReplaceAll(regexp.QuoteMeta(at[1]), " ", " +")+` (\d[\d_ <*]*)`)[1]
 		value, err := types.Eval(token.NewFileSet(), nil, token.NoPos, expr)

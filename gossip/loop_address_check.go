@@ -22,7 +22,7 @@ import (
 
 // A node that advertises a wrong address, or whose port is blocked, still joins through the links that it dials. It cannot
 // find the fault by dialing itself: some addresses work only on their own machine, and others, behind NAT, work
-// everywhere else. It therefore asks its peers to dial it. These are rules L11 to L13 in DESIGN.md.
+// everywhere else. It therefore asks its peers to dial it. These are rules L11 to L13 in docs/internals/protocol.md.
 
 const (
 	// checkDelay is the time from a reason for doubt to the check, and from a first failure to its confirmation. It

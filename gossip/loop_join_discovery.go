@@ -17,7 +17,7 @@ import (
 
 // On a message broker, the seed "*" leads to any other node. To the core it is a load balancer. But unlike a load balancer, the
 // transport knows which node it has chosen, can choose another one, and hears the names of nodes between dials. See
-// "Any node on a broker" in DESIGN.md.
+// "Any node on a broker" in docs/internals/protocol.md.
 
 const (
 	// A node avoids up to maxRefusers nodes that have refused it, each for refusalLifetime. It then tries that node again, because

@@ -18,7 +18,18 @@ const spareNotes = 8192
 
 // A viewTracker notes the changes of a View that the View's watch does not report. A watch describes the difference from the
 // events that its consumer has taken, but the consumer of View.Changes or View.Version reads the View itself, and may have
-// seen any state in between. "Derived state" in DESIGN.md lists the cases. A viewTracker is safe for concurrent use.
+// seen any state in between:
+//
+//   - An entry came and went, so its two events cancel each other.
+//   - A queued write was refused, or lost to another, so the watch has no event.
+//   - An entry expired just before its refresh was published, so the watch has at most a refresh.
+//   - With SkipGone, a writer failed and returned, or the reverse, so the events leave the writer as it was.
+//   - With SkipGone, a writer in another state wrote the same value, so the watch has a refresh.
+//
+// Listing every key that came and went would take unbounded memory while a consumer is stalled. A batch therefore lists
+// those that the View has returned to a reader, and one other if it would be empty.
+//
+// A viewTracker is safe for concurrent use.
 type viewTracker struct {
 	g        *Gossip
 	prefix   string

@@ -3,7 +3,7 @@
 //
 // The protocol replicates a key-value store with eventual consistency. Conflicts are resolved by last writer
 // wins, on hybrid logical clock timestamps. Writes spread along Plumtree broadcast trees, anti-entropy on version
-// vectors repairs what the trees miss, and failures are detected by SWIM-style suspicion. docs/protocol.md
+// vectors repairs what the trees miss, and failures are detected by SWIM-style suspicion. docs/internals/protocol.md
 // explains the design, and docs/glossary.md defines its terms.
 //
 // The package has no goroutines, locks, channels, logging or clock. A driver reports what happened and what time
@@ -86,7 +86,7 @@
 //
 //   - Of two records for one key, every node that can store both keeps the same one; see store.Wins. Three records
 //     can beat each other in a cycle if one has a horizon, and replicas then converge only through the repairs of
-//     rules G6 to G8; see docs/convergence.md.
+//     rules G6 to G8; see docs/internals/convergence.md.
 //   - A live entry disappears only through its TTL, a newer write, a tombstone, or [OpExpire], with which the driver
 //     expires an announced entry early (rules G1 and G13).
 //   - Barring a hash collision, two nodes with equal digests have the same high-water marks for the origins that
@@ -96,5 +96,5 @@
 //   - The core sends nothing under an incarnation until the driver has reported that the incarnation is durable.
 //   - No input from a peer makes the core panic, block or use unbounded memory.
 //
-// docs/verification.md says how the invariants are tested.
+// docs/internals/verification.md says how the invariants are tested.
 package core

@@ -31,7 +31,7 @@ func isDeparture(rec *Record) bool {
 
 // forcedLogical is the logical counter in the timestamp of a forced deletion. The timestamp carries the mark because
 // every node forwards and stores it unchanged. Other deletions have a counter of 0 or 1. This is rule F12 in
-// gossip/DESIGN.md.
+// docs/internals/protocol.md.
 const forcedLogical = 127
 
 // IsForced reports whether rec is a tombstone that removes a member on purpose, even if the member has not failed.

@@ -3,7 +3,7 @@ package wire
 import "cmp"
 
 // Absences is a part of the sender's list of the members that may return with old data, or the acknowledgment of such a part.
-// Rule G15 in docs/protocol.md describes the list. Package gossippb has no message for it, because only nodes with
+// Rule G15 in docs/internals/protocol.md describes the list. Package gossippb has no message for it, because only nodes with
 // [CapAbsences] exchange it.
 type Absences struct {
 	Seq uint64 // field 1: the sender's version of its list up to which this part is complete, or 0 in a mere acknowledgment

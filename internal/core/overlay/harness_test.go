@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// The tests cite the rules of docs/protocol.md, and use its default durations: L is 10 ms, and a ping interval is 1 s.
+// The tests cite the rules of docs/internals/protocol.md, and use its default durations: L is 10 ms, and a ping interval is 1 s.
 
 const ms = time.Millisecond
 

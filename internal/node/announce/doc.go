@@ -1,5 +1,5 @@
 // Package announce keeps a node's announcements published, and hides those of the nodes that are gone. It implements
-// gossip.Gossip.Announce, by rules J1 to J7 in gossip/DESIGN.md.
+// gossip.Gossip.Announce, by rules J1 to J7 in docs/internals/protocol.md.
 //
 // An announcement says that something, such as a user's connection, is present on a node. It is published as an entry with a
 // TTL of an hour. A key has one entry however many announcements it has, and last writer wins applies to that entry as to
@@ -57,5 +57,5 @@
 //   - sweep.go: applying that decision to the entries, in batches.
 //
 // The public API, and the loop's calls of this package, are in package gossip. The retention of withdrawals is the concern of
-// package core (rules G11 to G13 in docs/protocol.md).
+// package core (rules G11 to G13 in docs/internals/protocol.md).
 package announce

@@ -8,7 +8,7 @@ import (
 
 // A node restores an announcement when it sees the end of the entry that has replaced it. It may never see that end, because
 // its peers have evicted the withdrawal, or because its limits rejected the entry. It then writes its announcements again, with
-// the current time as their timestamp (rule J6 in gossip/DESIGN.md). If a later announcement is still open, its node restores it.
+// the current time as their timestamp (rule J6 in docs/internals/protocol.md). If a later announcement is still open, its node restores it.
 
 // recoveryInterval is the minimum time between two refreshes of all keys because of missed withdrawals.
 const recoveryInterval = 30 * time.Second

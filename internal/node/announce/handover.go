@@ -4,7 +4,7 @@ import "github.com/grapevine-go/grapevine/internal/core"
 
 // A key that several nodes have announced must not disappear when one of them withdraws it. That node therefore hands the
 // key over: it backdates its announcement, so that any other node replaces it, and deletes the entry only if none has done
-// so within handoverTime (rule J3 in gossip/DESIGN.md).
+// so within handoverTime (rule J3 in docs/internals/protocol.md).
 
 // handoverTime is how long a handover waits. The node that takes over the key may have to wait for restoreInterval.
 const handoverTime = 2 * restoreInterval

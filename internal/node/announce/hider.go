@@ -48,7 +48,7 @@ func (x *Hidden) Find(key string) *core.Record {
 }
 
 // A Hider hides an announced entry from readers while its writer is gone, and frees the entry once its writer cannot
-// return (rules J4 and J5 in gossip/DESIGN.md). The core keeps and forwards a hidden entry, so it reappears without any traffic.
+// return (rules J4 and J5 in docs/internals/protocol.md). The core keeps and forwards a hidden entry, so it reappears without any traffic.
 // To the rest of the loop, a hidden entry has expired, so reads and watches need no rule of their own. Only the event loop
 // may use a Hider.
 //

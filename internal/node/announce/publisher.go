@@ -55,7 +55,7 @@ type announcedKey struct {
 	hasReplaced   bool   // whether one of this node's announcements has replaced another node's
 }
 
-// A Publisher keeps this node's announcements published (rules J1 to J3 in gossip/DESIGN.md). Only the event loop may
+// A Publisher keeps this node's announcements published (rules J1 to J3 in docs/internals/protocol.md). Only the event loop may
 // use it.
 //
 // All announcements of a key share one entry. A node writes the entry whenever readers do not see an announcement that is

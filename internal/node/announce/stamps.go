@@ -9,11 +9,11 @@ import (
 )
 
 // The logical counter of an announced entry's timestamp marks the entry, and says how long before the wall time of the
-// timestamp its announcement was made (rule J1 in gossip/DESIGN.md). No other write has a counter of more than a few
+// timestamp its announcement was made (rule J1 in docs/internals/protocol.md). No other write has a counter of more than a few
 // hundred.
 //
 // A field of its own would not do. Nodes forward and persist an unknown field, but drop it when they republish the
-// entry, as they do with the entries on their disks (rule X1 in docs/protocol.md). The announcement would then look like an
+// entry, as they do with the entries on their disks (rule X1 in docs/internals/protocol.md). The announcement would then look like an
 // ordinary entry of a live node, and stay visible until its TTL ends. The timestamp survives; see IsRepublished.
 //
 // The counter is announcedMark plus a duration in nanoseconds, as a floating-point number. The duration is rounded down,

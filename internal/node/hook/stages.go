@@ -3,7 +3,12 @@ package hook
 import "context"
 
 // Stages shows the stages through which a node passes before it is ready. Applications see only readiness, because a node can
-// reach each earlier stage without the cluster's data. See "Stages before readiness" in gossip/DESIGN.md.
+// reach each earlier stage without the cluster's data. A node first joins or finds that it is alone, and then catches
+// up; see rules U1 and U2 in docs/internals/protocol.md.
+//
+// A node counts as alone if its resolvers list no other node, if it has tried every address twice, or if it has no link
+// after five seconds. It keeps looking for peers. Once it has found one, it waits indefinitely for that peer's data. If
+// the link closes first, the node counts as alone only after a minute without a new link.
 //
 // Each wait also waits for the node to start. Its error wraps context.Cause(ctx) if ctx is done first, or gossip.ErrStopped.
 type Stages interface {

@@ -6,7 +6,7 @@
 // these entries for the rest of the node.
 //
 // Deleting a descriptor is how a program removes a dead member, but a program that deletes every key must not remove live
-// ones, and a member that has just crashed still looks alive. Rules F10 to F12 in gossip/DESIGN.md therefore apply:
+// ones, and a member that has just crashed still looks alive. Rules F10 to F12 in docs/internals/protocol.md therefore apply:
 //
 //   - The node that deletes refuses the call if [Tracker.IsProtected] is true of the key.
 //   - On a node that receives a tombstone, [Delays] hides it from readers while the member has time to write its

@@ -1,5 +1,5 @@
 // Package rollcall finds out whether all members of a cluster have a write, however far away they are. It implements
-// rules W3 and W4 of docs/protocol.md.
+// rules W3 and W4 of docs/internals/protocol.md.
 //
 // The caller floods a query over the gossip links. A node passes the query on only when it has received and persisted
 // the write, and sends its answer back along the path of the query. No member is dialed, so the roll call reaches every

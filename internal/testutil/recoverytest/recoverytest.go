@@ -32,7 +32,7 @@ const (
 	writePings = 5
 )
 
-// An idle link carries at most one heartbeat per ping interval in each direction (rule L9 in docs/protocol.md).
+// An idle link carries at most one heartbeat per ping interval in each direction (rule L9 in docs/internals/protocol.md).
 const (
 	heartbeatBytes = 20 // size of a heartbeat with a digest
 	idleFactor     = 2  // leaves room for the refreshes of the sentinel, and for probes of the seeds
