@@ -1,6 +1,6 @@
 package main
 
-// This file has the adapter that docs/plugins.md shows. TestFailover runs it through some of its cases.
+// This file has a short adapter, to which docs/plugins.md links. TestFailover runs it through some of its cases.
 
 import (
 	"cmp"

@@ -88,7 +88,7 @@ func (q *Query[Resp]) Answers() iter.Seq2[members.Member, Resp] {
 // Wait returns nil if every member has answered. If the query has not run yet, Wait runs it and discards the responses.
 //
 // Failed members are not asked, so Wait also returns nil on the small side of a partition, even on a lone node. To confirm
-// a write, also require a majority; see "Confirmed writes" in docs/guide/patterns.md.
+// a write, also require a majority; see "Confirmed writes" in docs/patterns.md.
 //
 // If the program left the loop over [Query.Answers] early, Wait reports only the members that had failed to answer by
 // then. The others may or may not have handled the request.

@@ -53,5 +53,5 @@
 // earlier events, it may also omit the gap for a sender that was already unreachable half a minute before the
 // subscription began.
 //
-// docs/reference/events.md describes costs, partitions, and restarts from a copied disk or with a wrong clock.
+// docs/events.md describes costs, partitions, and restarts from a copied disk or with a wrong clock.
 package events

@@ -11,7 +11,7 @@
 //  3. A native member runs only [grapevine.Start].
 //
 // Adjacent stages see each other's membership and metadata. Legacy and native members do not, so start the third stage
-// only when [Memberlist.Legacy] is empty. The guide, docs/guide/from-memberlist.md, has the steps and the costs.
+// only when [Memberlist.Legacy] is empty. docs/from-memberlist.md has the steps and the costs.
 //
 // # Membership
 //

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/presence"
 )
 
-// This file checks the figures of docs/reference/presence.md, and the recipe of docs/guide/presence.md.
+// This file checks the figures for presence in docs/benchmarks.md, and the recipe of docs/presence.md.
 
 func TestTimeToLeave(t *testing.T) {
 	if testing.Short() {

@@ -109,10 +109,10 @@ func workloads() []workload {
 	}
 }
 
-// TestScorecard compares the limiter with a central bucket. Every run must stay within the range that the reference's table
+// TestScorecard compares the limiter with a central bucket. Every run must stay within the range that the benchmarks' table
 // gives for its workload. With GRAPEVINE_FULL, the test runs all settings with five seeds, and -v prints the rows for that table.
 func TestScorecard(t *testing.T) {
-	page, err := os.ReadFile("../../docs/reference/ratelimit.md")
+	page, err := os.ReadFile("../../docs/benchmarks.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +156,7 @@ func (w workload) check(t *testing.T, c setting, want span) (percents []float64)
 		case got.inVain > 0:
 			t.Errorf("run %d: refused %d requests after Retry-After", i, got.inVain)
 		case got.percent() < want.low || got.percent() > want.high:
-			t.Errorf("run %d: admitted %.1f%% of what the oracle admits, but the reference says %v", i, got.percent(), want)
+			t.Errorf("run %d: admitted %.1f%% of what the oracle admits, but docs/benchmarks.md says %v", i, got.percent(), want)
 		}
 	}
 	return percents
@@ -180,14 +180,14 @@ func (s span) String() string {
 	return fmt.Sprint(s.low, "–", s.high, "%")
 }
 
-// documentedSpans returns the two cells that follow the given start of a row in docs/reference/ratelimit.md.
+// documentedSpans returns the two cells that follow the given start of a row in docs/benchmarks.md.
 func documentedSpans(t *testing.T, page, start string) (spans [2]span) {
 	_, rest, _ := strings.Cut(page, start)
 	for i := range spans {
 		var cell string
 		cell, rest, _ = strings.Cut(rest, "% |")
 		if n, _ := fmt.Sscanf(cell, " %f–%f", &spans[i].low, &spans[i].high); n == 0 {
-			t.Errorf("the reference lacks range %d in the row %q", i+1, start)
+			t.Errorf("docs/benchmarks.md lacks range %d in the row %q", i+1, start)
 		}
 		spans[i].high = max(spans[i].low, spans[i].high)
 	}

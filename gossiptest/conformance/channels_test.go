@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// This file has the transport that docs/plugins.md builds from scratch.
+// This file has a transport that is built from scratch, to which docs/plugins.md links.
 
 // Channels connects the nodes of one process. The zero value is ready to use.
 type Channels struct{ transports sync.Map }

@@ -20,7 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// This file contains the code that docs/plugins.md shows, and tests of its advice.
+// This file contains the code to which docs/plugins.md links, and tests of its advice.
 
 // Listener is a net.Listener for connections that another library accepts and passes to Deliver.
 type Listener struct {

@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
+// docs/cluster.md quotes code from this file. Package doccheck verifies that they match.
 
 // A node can share the program's gRPC server. Stop the node before the server.
 func Example_sharedServer() {

@@ -264,7 +264,7 @@ func TestClusterRecovers(t *testing.T) {
 	}
 }
 
-// TestIdleTraffic checks the figures of docs/plugins.md.
+// TestIdleTraffic checks the figures for brokers in docs/benchmarks.md.
 func TestIdleTraffic(t *testing.T) {
 	for size, limit := range map[int]float64{1: .5, 2: 2.1, 3: 1.7, 10: 1.7} {
 		bubble(t, fmt.Sprint("nodes=", size), func(t *testing.T) {

@@ -18,7 +18,7 @@
 //
 // A seed is the address of another node, or has the name "*", which means any other node on the broker that has this seed too. No node
 // then needs a lasting name. A node that finds no other does not conclude that its cluster is new, so the first node
-// waits until it is bootstrapped. docs/guide/brokers.md has complete programs.
+// waits until it is bootstrapped. docs/brokers.md has the steps of a deployment.
 //
 // For that seed, all nodes publish to the inbox "_any_", which Listen rejects as the name of a node. Normally one of them subscribes to it,
 // through a second call of Broker.Connect. A dial of "*" returns a link to the node that it has found, or to the transport itself if

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// These are the messages that the node logs for the transport. docs/reference/logs.md lists them.
+// These are the messages that the node logs for the transport. docs/logs.md explains those that do not state their remedy.
 const (
 	outageText      = "no connection to the broker"
 	recoveryText    = "reconnected to the broker"

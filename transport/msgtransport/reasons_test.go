@@ -217,7 +217,7 @@ func TestUnusableSeedShowsTheRightForm(t *testing.T) {
 	}
 }
 
-// TestDistantBroker checks the table of distances in docs/reference/brokers.md.
+// TestDistantBroker checks the table of distances in docs/brokers.md.
 func TestDistantBroker(t *testing.T) {
 	keys, err := transport.NewKeyring([]byte("a key that only this test knows"))
 	check(t, err)

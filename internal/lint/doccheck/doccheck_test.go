@@ -102,10 +102,11 @@ func TestGuide(t *testing.T) {
 	}
 	sources = slices.DeleteFunc(sources, func(name string) bool { return !strings.HasPrefix(path.Base(name), "example_") })
 	sources = append(sources, "examples/service/main.go", "examples/service/presence.go", "examples/service/blocklist.go",
-		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go",
-		"examples/plugins/testdata/guide/workers/main.go", "examples/plugins/testdata/guide/settings/main.go")
+		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go")
+	topics := []string{"docs/cluster.md", "docs/brokers.md", "docs/calls.md", "docs/events.md", "docs/presence.md", "docs/ratelimit.md",
+		"docs/from-memberlist.md", "docs/from-others.md"}
 	for _, page := range pages(t, root) {
-		if dir := path.Dir(page); dir != "docs/guide" && dir != "docs/reference" {
+		if dir := path.Dir(page); dir != "docs/guide" && dir != "docs/reference" && !slices.Contains(topics, page) {
 			continue
 		}
 		for _, err := range doccheck.Shown(root, page, sources...) {
