@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 )
 
-// run serves HTTP on listener until the process is asked to stop. It follows the recipe in docs/guide/lifecycle.md,
+// run serves HTTP on listener until the process is asked to stop. It follows the recipe in docs/lifecycle.md,
 // but has no private port, because a node that always bootstraps needs no operator.
 func (c *cache) run(cfg grapevine.Config, listener net.Listener) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)

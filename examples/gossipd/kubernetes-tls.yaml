@@ -34,7 +34,7 @@
 #
 # cert-manager never puts two CAs in ca.crt, and does not reissue certificates when their CA changes. To replace the
 # CA, first point --tls-ca at a bundle that you mount from a ConfigMap. Then follow the three steps in
-# docs/reference/discovery.md, and reissue the certificate with "cmctl renew gossipd".
+# docs/cluster.md, and reissue the certificate with "cmctl renew gossipd".
 #
 # A cluster that runs from kubernetes.yaml changes to certificates by way of plaintext, and anyone can join it meanwhile.
 # Apply these in turn. After each, wait for the rollout. After the first and the third, also check that

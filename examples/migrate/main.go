@@ -4,7 +4,7 @@
 //	go run . -kill -key  # use kill -9, and encrypt
 //
 // It runs five processes that broadcast steadily, and restarts them one at a time in each stage of
-// docs/guide/from-memberlist.md. It fails if a running member is reported as failed, or if a broadcast between upgraded
+// docs/from-memberlist.md. It fails if a running member is reported as failed, or if a broadcast between upgraded
 // members is lost. While a bridge lists a legacy member, its broadcasts may depend on memberlist's gossip, so the
 // program only counts their losses.
 //

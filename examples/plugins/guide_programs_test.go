@@ -1,6 +1,6 @@
 package main
 
-// This file runs the two programs that docs/guide/brokers.md shows, and follows the steps on that page.
+// This file runs the two programs that docs/brokers.md shows, and follows the steps on that page.
 
 import (
 	"encoding/json"

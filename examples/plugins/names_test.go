@@ -47,7 +47,7 @@ func TestClusterNames(t *testing.T) {
 // TestDocumentedACL runs the command of the reference on a server that gives a new user all channels, as Redis 6.2 does.
 func TestDocumentedACL(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../docs/reference/brokers.md")
+	page, err := os.ReadFile("../../docs/brokers.md")
 	if os.IsNotExist(err) {
 		t.Skip("the directory has been copied without the documentation")
 	}

@@ -2,7 +2,7 @@
 
 package main
 
-// These tests check the figures for PostgreSQL in docs/reference/brokers.md.
+// These tests check the figures for PostgreSQL in docs/benchmarks.md.
 
 import (
 	"fmt"

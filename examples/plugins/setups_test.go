@@ -195,7 +195,7 @@ func TestStoreChangesOnlyItsOwnKeepalive(t *testing.T) {
 	}
 }
 
-// TestDistantServers uses the longest distance of docs/reference/brokers.md, alone and beside a spare host that is as distant or
+// TestDistantServers uses the longest distance of docs/brokers.md, alone and beside a spare host that is as distant or
 // down. A front does not delay the handshake of TCP. The cases only wait, so they run concurrently.
 func TestDistantServers(t *testing.T) {
 	if testing.Short() {

@@ -5,7 +5,7 @@
 //	registry.MustRegister(metrics.New(node.Gossip, nil))
 //
 // All metric names start with "grapevine_". Durations are in seconds and sizes are in bytes. Names that contain
-// "infos" refer to entries, which the API calls infos. See docs/reference/metrics.md in the repository for how to
+// "infos" refer to entries, which the API calls infos. See docs/operations.md in the repository for how to
 // interpret each metric. This package's directory also contains Prometheus alerting rules (alerts.yml) and a
 // Grafana dashboard (dashboard.json).
 //

@@ -17,7 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// This example serves a node's metrics at /metrics. It also appears in docs/guide/metrics.md.
+// This example serves a node's metrics at /metrics. It also appears in docs/operations.md.
 func Example() {
 	node, err := grapevine.Start(context.Background(), grapevine.Config{Cluster: "shop", Listen: "127.0.0.1:0"})
 	if err != nil {

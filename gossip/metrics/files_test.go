@@ -28,8 +28,8 @@ func TestNames(t *testing.T) {
 			}
 		}
 	})
-	const reference = "../../docs/reference/metrics.md"
-	for _, file := range []string{"alerts.yml", "dashboard.json", "../../docs/guide/metrics.md", reference} {
+	const reference = "../../docs/operations.md"
+	for _, file := range []string{"alerts.yml", "dashboard.json", reference} {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
