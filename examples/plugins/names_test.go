@@ -44,7 +44,7 @@ func TestClusterNames(t *testing.T) {
 	})
 }
 
-// TestDocumentedACL runs the command of the reference on a server that gives a new user all channels, as Redis 6.2 does.
+// TestDocumentedACL runs the command of docs/brokers.md on a server that gives a new user all channels, as Redis 6.2 does.
 func TestDocumentedACL(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/brokers.md")

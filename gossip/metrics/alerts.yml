@@ -1,7 +1,7 @@
 # Prometheus alerting rules for the metrics that this package exports. List this file under
 # rule_files, and adjust the thresholds to suit your cluster. The rules treat nodes as one
 # cluster if they have the same labels "job", "namespace" and "cluster", of which the last two are optional.
-# docs/operations.md explains the metrics, and alerts_test.yml has an example of each alert.
+# docs/operations.md shows how to load the alerts, and alerts_test.yml has an example of each alert.
 #
 # increase() sees only the samples within its range, so it misses what happens during a long gap in the scrapes.
 # The alerts on single events therefore also compare a counter with its last sample before that range.

@@ -5,9 +5,9 @@
 //	registry.MustRegister(metrics.New(node.Gossip, nil))
 //
 // All metric names start with "grapevine_". Durations are in seconds and sizes are in bytes. Names that contain
-// "infos" refer to entries, which the API calls infos. See docs/operations.md in the repository for how to
-// interpret each metric. This package's directory also contains Prometheus alerting rules (alerts.yml) and a
-// Grafana dashboard (dashboard.json).
+// "infos" refer to entries, which the API calls infos. Each metric's help text defines it, and docs/operations.md
+// in the repository lists symptoms with their likely causes. This package's directory also contains Prometheus
+// alerting rules (alerts.yml) and a Grafana dashboard (dashboard.json).
 //
 // # Several nodes in one process
 //
@@ -24,7 +24,11 @@
 //
 // # Calls by method
 //
-// The label "result" of grapevine_method_calls_total and grapevine_method_requests_total has these values:
+// The metric grapevine_method_calls_total counts outgoing calls, and grapevine_method_requests_total counts incoming
+// ones. The metric grapevine_call_duration_seconds measures whole calls, and grapevine_call_handler_duration_seconds
+// measures their handlers.
+//
+// The label "result" of the two counters has these values, of which all but the first two are failures:
 //
 //   - ok: the call succeeded.
 //   - interrupted: the caller canceled the call, or one of the two nodes was shutting down or had just left.
@@ -42,6 +46,28 @@
 // A node reports at most 128 methods, of which at most 16 are names for which it has never seen a handler. It
 // counts the other methods together, with an empty label "method". Methods that have a handler on the node take
 // precedence. A method's series appear with its first call, and include every result once a call has succeeded.
+//
+// # Rate limiters
+//
+// A Collector finds every open rate limiter of the node. The label "limiter" gives its name, and no label names a
+// tenant. The metric grapevine_ratelimit_requests_total counts the requests by "result", which is admitted or
+// refused.
+//
+// # Metrics with alerts
+//
+// The rules in alerts.yml watch these metrics, or the metrics help to find the cause of an alert:
+// grapevine_readiness_check, grapevine_caught_up, grapevine_ready, grapevine_partitioned,
+// grapevine_address_unreachable, grapevine_lag_seconds, grapevine_lag_writes, grapevine_lag_stalled,
+// grapevine_propagation_seconds, grapevine_members, grapevine_member_failed_seconds,
+// grapevine_member_unreplaced_seconds, grapevine_infos, grapevine_infos_limit, grapevine_infos_bytes,
+// grapevine_infos_warning_bytes, grapevine_infos_limit_bytes, grapevine_writer_bytes, grapevine_writer_limit_bytes,
+// grapevine_origins, grapevine_origins_limit, grapevine_writes_limited_total, grapevine_infos_refused_total,
+// grapevine_limit_hits_total, grapevine_incomplete, grapevine_infos_withheld, grapevine_versions_blocked_total,
+// grapevine_tombstones, grapevine_tombstones_limit, grapevine_tombstone_retention_seconds,
+// grapevine_tombstones_evicted_total, grapevine_retention_exceeded_total, grapevine_ratelimit_reports_failing,
+// grapevine_callback_delay_seconds, grapevine_callback_panics_total, grapevine_paused_seconds_total,
+// grapevine_clock_offset_seconds, grapevine_certificate_needs_care, grapevine_store_errors_total and
+// grapevine_resolver_errors_total. The description of each alert says how to respond.
 //
 // # Informational metrics
 //
