@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // deleteKeys deletes the counter as a program does that was written before Counter.Delete.
@@ -327,7 +328,7 @@ func TestAdditionsAfterAMissedDeletion(t *testing.T) {
 	for _, skew := range []time.Duration{-30 * time.Second, 30 * time.Second} {
 		cases = append(cases, missedDeletion{skew: skew, isLate: true})
 	}
-	for _, m := range cases {
+	for _, m := range shortrun.Rows(4, cases) {
 		t.Run(fmt.Sprintf("downtime=%v skew=%v late=%v", m.downtime, m.skew, m.isLate), func(t *testing.T) {
 			gossiptest.RunSeeds(t, 1, m.run)
 		})

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/presence"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // Host 0 remains alone. It postpones its own user's leave only while it may be cut off.
@@ -102,7 +103,7 @@ func (f fleet) play(host int, steps string) {
 
 func TestRestartDelay(t *testing.T) {
 	const delay = 15 * time.Second
-	for _, test := range []struct {
+	for _, test := range shortrun.Rows(3, []struct {
 		steps  string
 		delay  time.Duration
 		leaves int64 // that each observer has reported after the last step
@@ -125,7 +126,7 @@ func TestRestartDelay(t *testing.T) {
 		{"drain Leave 5s Shutdown 4s start Enter 20s", delay, 0},
 		{"drain 70s Leave 5s Shutdown 4s start Enter 20s", delay, 0},
 		{"Shutdown start 5s Enter 1s Leave 3500ms", delay, 1}, // The new run's session has the usual delay.
-	} {
+	}) {
 		t.Run(fmt.Sprint(test.steps, " with ", test.delay), func(t *testing.T) {
 			withFleet(t, fleetConfig{hosts: 3, options: &presence.Options{RestartDelay: test.delay}}, func(f fleet) {
 				var leaves [3]atomic.Int64

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip/presence"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // playAll plays groups of steps for fleet.play, each preceded by its host.
@@ -20,7 +21,7 @@ func (f fleet) playAll(groups string) {
 // A user has a session on host 0, which goes away. RestartDelay waits for that session unless the user has moved.
 func TestLogoutWithRestartDelay(t *testing.T) {
 	const restartDelay = time.Minute
-	for _, test := range []struct {
+	for _, test := range shortrun.Rows(3, []struct {
 		name     string
 		steps    string // for fleet.playAll
 		isListed bool
@@ -41,7 +42,7 @@ func TestLogoutWithRestartDelay(t *testing.T) {
 		{name: "a tab that closes before a shutdown", steps: "1 Enter 1s Leave 1s, 0 Shutdown 5s", isListed: true},
 		{name: "the new node stops too", steps: "0 crash, 1 Enter 20s Shutdown 20s", isListed: true},
 		{name: "move and return", steps: "1 Enter 1s Leave, 0 Enter 1s crash 20s", isListed: true},
-	} {
+	}) {
 		t.Run(test.name, func(t *testing.T) {
 			withFleet(t, fleetConfig{hosts: 4, options: &presence.Options{RestartDelay: restartDelay}}, func(f fleet) {
 				f.playAll("0 Enter 20s, " + test.steps)

@@ -5,6 +5,8 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A benefit is a figure that a heuristic improves. The limit lies about halfway between the figure's values with and
@@ -20,6 +22,7 @@ type benefit struct {
 // To judge a change to one of them, run the test with -v and GRAPEVINE_FULL=1 before and after the change. It then
 // prints every figure of every setting, as the mean of eight seeds, or of one seed for a thousand nodes.
 func TestHeuristics(t *testing.T) {
+	shortrun.Skip(t, "simulates for about a second in each setting")
 	tests := map[string]struct {
 		seeds    uint64
 		until    string // the last phase that the benefits need
@@ -70,7 +73,6 @@ func TestHeuristics(t *testing.T) {
 			continue
 		}
 		t.Run(set.name, func(t *testing.T) {
-			skipIfShort(t, set.name != "small", "simulates for about a second")
 			mean := figures{}
 			for seed := range tt.seeds {
 				for name, value := range newLife(t, set, seed+1).run(tt.until) {

@@ -111,7 +111,7 @@ func coldStart(t testing.TB, nodes int, seed uint64) *sim.Swarm {
 func TestThousandNodes(t *testing.T) {
 	nodes := 1000
 	if (testing.Short() || race.Enabled) && os.Getenv("GRAPEVINE_FULL") == "" {
-		nodes = 250
+		nodes = 120
 	}
 	begin := time.Now()
 	s := coldStart(t, nodes, 1)

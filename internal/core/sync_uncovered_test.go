@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -79,7 +80,7 @@ func TestIdleClusterResendsNothingAfterEvictions(t *testing.T) {
 		deliverTombstones(t, w, 1, 101, "k:b", 100, true)
 	}
 	for name, play := range map[string]func(*testing.T, *world){"out of order": outOfOrder, "past run": pastRun} {
-		for _, budgets := range [][]int{{1000, 1000, 1000}, {20, 20, 20}, {1000, 20, 20}, {1000, 1000, 20}, {20, 1000}, {1000, 20}, {30, 20, 20}} {
+		for _, budgets := range shortrun.Rows(3, [][]int{{1000, 1000, 1000}, {20, 20, 20}, {1000, 20, 20}, {1000, 1000, 20}, {20, 1000}, {1000, 20}, {30, 20, 20}}) {
 			t.Run(fmt.Sprint(name, budgets), func(t *testing.T) {
 				w := withBudgets(budgets...)
 				play(t, w)

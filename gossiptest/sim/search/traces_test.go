@@ -64,7 +64,7 @@ func recordedRuns() (runs []tracetest.Run) {
 func TestTracesAreRecorded(t *testing.T) {
 	every := everyTrace
 	if testing.Short() {
-		every = max(every, 16)
+		every = max(every, 64)
 	}
 	tracetest.Check(t, "testdata/traces.txt", recordedRuns(), every)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // try runs a plan and returns its log and the first violation of a guarantee, if any.
@@ -61,7 +62,7 @@ func choosePlans(t *testing.T, sample, short uint64) (count, first uint64) {
 }
 
 func TestModel(t *testing.T) {
-	count, first := choosePlans(t, samplePlans, 2)
+	count, first := choosePlans(t, samplePlans, 1)
 	broken := map[string]int{}
 	for seed := first; seed < first+count; seed++ {
 		p := newPlan(seed)
@@ -80,6 +81,7 @@ func TestModel(t *testing.T) {
 
 // In this plan, a versioned deletion meets the tombstone of an entry that expired long ago, and so does not block an import.
 func TestVersionedDeletionBehindExpiredEntry(t *testing.T) {
+	shortrun.Skip(t, "plays a whole plan")
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	t.Setenv("GOSSIPTEST_CHECK", "none")
 	if _, err := try(t, newPlan(3597022477366)); err != nil {
@@ -90,6 +92,7 @@ func TestVersionedDeletionBehindExpiredEntry(t *testing.T) {
 // In this plan, a value with a TTL of three days is deleted, and a short-lived value then replaces the tombstone. The key must
 // still keep out an older, permanent value indefinitely, and not only for those three days.
 func TestShortLivedValueKeepsTheRetentionOfATombstone(t *testing.T) {
+	shortrun.Skip(t, "plays a whole plan")
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	t.Setenv("GOSSIPTEST_CHECK", "none")
 	if _, err := try(t, newPlan(1300098)); err != nil {

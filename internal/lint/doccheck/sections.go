@@ -1,6 +1,7 @@
 package doccheck
 
 import (
+	"bytes"
 	"fmt"
 	"io/fs"
 	"path"
@@ -22,6 +23,9 @@ func Sections(fsys fs.FS, sources []string) []error {
 		text, err := fs.ReadFile(fsys, source)
 		if err != nil {
 			errs = append(errs, err)
+			continue
+		}
+		if !bytes.Contains(text, []byte(".md")) {
 			continue
 		}
 		unwrapped := commentBreak.ReplaceAllString(string(text), " ")

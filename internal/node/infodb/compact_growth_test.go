@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // One write changes 300 neighboring entries, whose values grow by 5%. No call fails, except for lack of room.
@@ -37,6 +38,7 @@ func TestFullStoreWithGrownValues(t *testing.T) {
 
 // An earlier release has left one chunk below its range, whose values have grown since.
 func TestFullStoreWithGrownKeysBelowRange(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	for _, first := range []int{1, 2} {
 		t.Run(fmt.Sprint("first=", first), func(t *testing.T) {
 			s := writtenOldStore(t, func(n *node) {
@@ -90,7 +92,7 @@ func TestKeyStaysWithChunkInRange(t *testing.T) {
 
 // A burst lets small values grow beyond the capacity of the store. After a restart, the user deletes entries in order to make room.
 func TestGrowthLeavesTheSpare(t *testing.T) {
-	for _, count := range []int{100, 600} {
+	for _, count := range shortrun.Rows(2, []int{100, 600}) {
 		t.Run(fmt.Sprint(count), func(t *testing.T) { testGrowthLeavesTheSpare(t, count) })
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // The node has garbage-collected a tombstone that it has yet to store.
@@ -91,6 +92,7 @@ func writtenOldStore(t *testing.T, write func(n *node)) *store {
 
 // The later chunks of an upgraded store overwrite entries of the earlier ones.
 func TestFullStoreWithOldOverwrites(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	s := writtenOldStore(t, func(n *node) {
 		n.fill(t, 6000, 10_000)
 		n.fill(t, 1400, 10_000)
@@ -124,6 +126,7 @@ func TestFullStoreWithGrownOldKeys(t *testing.T) {
 
 // One process overwrites two entries every two seconds. No call fails, except for lack of room.
 func TestFullStoreWithLongTail(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	s := newStore()
 	n := s.start(t)
 	n.fill(t, 600, 300)

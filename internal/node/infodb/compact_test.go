@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A failed Put of this run takes effect after the tombstone of one of its keys has been dropped.
@@ -68,6 +69,7 @@ func fillUp(t *testing.T, n *node, pick func(i int) int) []*core.Record {
 
 // Two processes have once written the same key. It is deleted later, and its tombstone is garbage-collected.
 func TestFullStoreAfterOverlap(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	for _, overlap := range []bool{false, true} {
 		t.Run(fmt.Sprint("overlap=", overlap), func(t *testing.T) {
 			s := newStore()
@@ -186,7 +188,7 @@ func TestFullOfForgottenTombstones(t *testing.T) {
 // Three processes append, compact and rewrite with stale views, while calls of Put fail or land late.
 func TestRandomCompactions(t *testing.T) {
 	count, first := histories(t)
-	for seed := first; seed < first+max(count/10, 20); seed++ {
+	for seed := first; seed < first+max(count/10, shortrun.Size[uint64](20, 4)); seed++ {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := newStore()
 		if seed%2 == 0 {

@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // maxLag is how far a replica may be behind.
@@ -20,7 +22,7 @@ func TestFailover(t *testing.T) {
 	count, first := histories(t)
 	tally := make(map[string]int)
 	for seed := first; seed < first+max(count/400, 1); seed++ {
-		for at, isReached := 0, true; isReached; at++ {
+		for at, isReached := 0, true; isReached; at += shortrun.Size(1, 9) {
 			c := &cluster{history: newHistory(seed, tally), failsAt: at, replicaRand: rand.New(rand.NewPCG(seed, uint64(at)))}
 			if c.play(); c.err != nil {
 				t.Fatalf("GRAPEVINE_HISTORIES=1,%d: failover before call %d: %v", seed, at, c.err)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // The store has no quota, and all clocks agree.
@@ -52,7 +53,7 @@ func TestFailingPutsAreNoFullStore(t *testing.T) {
 func TestFailoverWhilePutFails(t *testing.T) {
 	count, first := histories(t)
 	deletions := 0
-	for seed := first; seed < first+max(count/10, 20); seed++ {
+	for seed := first; seed < first+max(count/10, shortrun.Size[uint64](20, 2)); seed++ {
 		r, s := rand.New(rand.NewPCG(seed, 0)), newStore()
 		const entries = 12
 		n := s.start(t)
@@ -112,6 +113,7 @@ func TestFailoverWhilePutFails(t *testing.T) {
 
 // The store is full of obsolete records, which are all in its newest segments, or spread over all of them.
 func TestCompactOfFullStoreIsBrief(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	const count, size = 3000, 10_000
 	for name, hot := range map[string]func(i int) int{
 		"newest": func(i int) int { return count - 1 - i%300*2 },

@@ -7,11 +7,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // Old chunks and concurrent segments have keys that the node has forgotten. A start follows each call of a compaction.
 func TestForgottenKeysAtEveryCall(t *testing.T) {
-	for seed := range uint64(60) {
+	for seed := range shortrun.Size[uint64](60, 4) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		pads := 0
 		write := func(n *node) {

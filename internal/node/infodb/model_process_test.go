@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -22,7 +23,7 @@ import (
 
 // histories returns the seeds to play. GRAPEVINE_HISTORIES=count,seed selects them.
 func histories(t *testing.T) (count, first uint64) {
-	count = 100
+	count = shortrun.Size[uint64](100, 20)
 	if text := os.Getenv("GRAPEVINE_HISTORIES"); text != "" {
 		if _, err := fmt.Sscanf(text, "%d,%d", &count, &first); err != nil {
 			t.Fatalf("GRAPEVINE_HISTORIES=%s: %v", text, err)

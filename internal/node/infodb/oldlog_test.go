@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -119,7 +120,7 @@ func TestFailoverDuringUpgrade(t *testing.T) {
 			if testing.Short() && (replica > 1 || primary != 2 && primary != len(logs)-1) {
 				continue
 			}
-			for f := (oldFailover{primary: primary, replica: replica, at: 1}); f.run(t, logs); f.at++ {
+			for f := (oldFailover{primary: primary, replica: replica, at: 1}); f.run(t, logs); f.at += shortrun.Size(1, 7) {
 				count++
 				other, outage := f, f
 				other.hasOther, outage.outageAt = true, f.at+f.at%8
@@ -128,7 +129,7 @@ func TestFailoverDuringUpgrade(t *testing.T) {
 			}
 		}
 	}
-	if count < 100 {
+	if count < shortrun.Size(100, 10) {
 		t.Errorf("only %d failovers have happened", count)
 	}
 }

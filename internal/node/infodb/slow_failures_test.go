@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // timedRewrite rewrites a store without a quota. Each call takes latency, and Put fails after timeout while isDown, which depends only on the time.
@@ -44,7 +46,7 @@ func timedRewrite(t *testing.T, entries, size int, latency, timeout time.Duratio
 // The limits are the real ones. Each call takes a second, and Put works for one second in 38.
 func TestPeriodicOutageDeletesNothingEarly(t *testing.T) {
 	const period = 38 * time.Second
-	for phase := time.Duration(0); phase < period; phase += 6 * time.Second {
+	for phase := time.Duration(0); phase < period; phase += shortrun.Size(6*time.Second, period) {
 		if got := timedRewrite(t, 800, 10_000, time.Second, 0, func(d time.Duration) bool { return (d+phase)%period >= time.Second }); got != 800 {
 			t.Fatalf("phase %v: the replica has %d entries, want 800", phase, got)
 		}

@@ -8,11 +8,13 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // Two small chunks have the same keys, whose values have grown since.
 func TestFullUpgradedStoreWithGrownValues(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	withHost(t, func(h *host) {
 		chunks := make([][]wire.Body, 21)
 		for i := range 300 {

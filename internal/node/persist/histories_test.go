@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -27,7 +28,7 @@ var (
 
 // Whatever happens to a node and its store, a start on a copy of the store shows every confirmed write and deletion.
 func TestRandomHistories(t *testing.T) {
-	for i := range *historyCount {
+	for i := range shortrun.Size(*historyCount, min(*historyCount, 8)) {
 		seed := *firstHistory + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withHost(t, func(h *host) { newHistory(h, seed).play() })

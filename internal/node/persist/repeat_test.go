@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A failover has lost a deletion, and the application repeats it, which changes nothing in the core.
@@ -191,6 +192,7 @@ func TestChangesAreStoredWhileRewriteWaitsForList(t *testing.T) {
 // So many changes are pending that the tombstone of k0, which the core has dropped, is left to a rewrite. List fails at first, and
 // then Put does.
 func TestDroppedTombstoneDuringListOutage(t *testing.T) {
+	shortrun.Skip(t, "overflows the pending changes")
 	withHost(t, func(h *host) {
 		y := quietHistory(h)
 		defer func() { y.node.stop() }()

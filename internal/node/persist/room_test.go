@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // In these tests, a store is 90% full, and its entries keep changing. Whatever else happens, it must keep the room for a compaction.
@@ -75,7 +77,7 @@ func wantBurstStored(t *testing.T, values map[string][]byte, quota, count int) {
 }
 
 func TestBurstRightAfterUpgrade(t *testing.T) {
-	for _, prefix := range []string{"none", "gossip.spare.", "gossip.log."} {
+	for _, prefix := range shortrun.Rows(3, []string{"gossip.log.", "gossip.spare.", "none"}) {
 		t.Run("failed Put: "+prefix, func(t *testing.T) {
 			withHost(t, func(h *host) {
 				h.fillNearly(20, failing(1, "Put", prefix))
@@ -136,6 +138,7 @@ func (k hotKeys) wantStored(t *testing.T, values map[string][]byte, quota int) {
 }
 
 func TestSmallWritesLeaveRoom(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	var values, stopped map[string][]byte
 	var quota int
 	var keys hotKeys
@@ -156,6 +159,7 @@ func TestSmallWritesLeaveRoom(t *testing.T) {
 
 // The node crashes in a compaction that has used the spare. The next run begins with a burst, or makes small writes.
 func TestCrashInCompactionLeavesRoom(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	var crashes []map[string][]byte
 	var quota int
 	var keys hotKeys
@@ -208,6 +212,7 @@ func TestFailedSpareAtStop(t *testing.T) {
 
 // No Put succeeds in the first half minute, and the one that restores the spare after the first compaction fails too.
 func TestFailuresLeaveRoom(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	withHost(t, func(h *host) {
 		isFailing := failing(math.MaxInt, "Put", "")
 		h.fillNearly(14, func(method, key string) bool { return isFailing(method, key) })
@@ -301,6 +306,7 @@ func TestFailureDuringWaitForRoom(t *testing.T) {
 
 // An upgraded store of 30 MB is 90% full, and the entries of its last five chunks change.
 func TestSmallWritesToFullUpgradedStore(t *testing.T) {
+	shortrun.Skip(t, "rewrites tens of megabytes")
 	withHost(t, func(h *host) {
 		h.fillNearly(30, failing(0, "", ""))
 		h.start()

@@ -1,5 +1,5 @@
-// Package shortrun saves CPU time under go test -short, without omitting a scenario. Call its functions from TestMain.
-// They have no effect on the complete tests.
+// Package shortrun saves CPU time under go test -short. Its functions have no effect on the complete tests. Call
+// [CollectLessOften] and [SimulateOnce] from TestMain.
 package shortrun
 
 import (
