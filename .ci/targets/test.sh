@@ -22,7 +22,7 @@ thirdparty() {
 	done
 }
 
-# from_redis runs each row of docs/guide/from-redis.md on Grapevine and on a real Redis.
+# from_redis runs each row of docs/from-others.md on Grapevine and on a real Redis.
 from_redis() {
 	get_redis
 	go -C internal/thirdparty/compare test -count=1 -v ./fromredis | tee "$out/from_redis"

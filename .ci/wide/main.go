@@ -46,7 +46,7 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	tuned, err := grpctransport.Listen(near+":0", &grpctransport.Options{ // as in docs/reference/zones.md
+	tuned, err := grpctransport.Listen(near+":0", &grpctransport.Options{ // as in docs/cluster.md
 		DialOptions:   []grpc.DialOption{grpc.WithInitialWindowSize(4 << 20), grpc.WithInitialConnWindowSize(8 << 20)},
 		ServerOptions: []grpc.ServerOption{grpc.InitialWindowSize(4 << 20), grpc.InitialConnWindowSize(8 << 20)},
 

@@ -10,7 +10,7 @@ import (
 // A benefit is a figure that a heuristic improves. The limit lies about halfway between the figure's values with and
 // without the heuristic, so that it holds for other seeds too.
 type benefit struct {
-	rule   string // in docs/protocol.md
+	rule   string // in docs/internals/protocol.md
 	figure string
 	limit  float64
 }

@@ -22,7 +22,7 @@ const (
 	writeLimit = time.Second
 )
 
-// An idle link carries at most one heartbeat per second in each direction (rule L9 in docs/protocol.md).
+// An idle link carries at most one heartbeat per second in each direction (rule L9 in docs/internals/protocol.md).
 const (
 	heartbeatBytes = 20 // size of a heartbeat with a digest
 	idleFactor     = 2  // leaves room for the refreshes of the sentinel, and for probes of the seeds

@@ -9,7 +9,7 @@ import (
 
 var lowest = flag.Bool("lowest", false, "measure the lowest capacity at which a cluster recovers")
 
-// TestLowestCapacity prints the table in docs/reference/failures.md. It lowers the capacity by a fifth at a time, until one of five
+// TestLowestCapacity prints the table in docs/benchmarks.md. It lowers the capacity by a fifth at a time, until one of five
 // clusters has not recovered two minutes after an outage.
 func TestLowestCapacity(t *testing.T) {
 	if !*lowest {

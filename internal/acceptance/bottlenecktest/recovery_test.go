@@ -156,7 +156,7 @@ func TestOutageWithDialOnlyNodes(t *testing.T) {
 	)
 }
 
-// These capacities are too low for a recovery with the default timers. The test follows the advice in docs/reference/failures.md.
+// These capacities are too low for a recovery with the default timers. The test follows the advice in docs/failures.md.
 func TestLongerTimersEndStorm(t *testing.T) {
 	t.Parallel()
 	wantCalm := func(c *cluster, after string) {

@@ -285,7 +285,7 @@ func TestChangeOverFromNamedSeeds(t *testing.T) {
 	run(t, changeOver)
 }
 
-// changeOver follows the steps in docs/guide/brokers.md. The nodes with a named seed must not notice the lobby.
+// changeOver follows the steps in docs/brokers.md. The nodes with a named seed must not notice the lobby.
 func changeOver(w *world) {
 	var old []*grapevine.Node
 	var logs []*nodetest.Log

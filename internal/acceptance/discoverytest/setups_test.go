@@ -185,7 +185,7 @@ func TestDistantBroker(t *testing.T) {
 	})
 }
 
-// TestIdleTraffic compares the seed "*" with the name of the first node. It checks the figure in docs/reference/brokers.md.
+// TestIdleTraffic compares the seed "*" with the name of the first node. It checks the figure in docs/benchmarks.md.
 func TestIdleTraffic(t *testing.T) {
 	t.Parallel()
 	sizes := []int{1, 2, 3, 10}

@@ -5,7 +5,7 @@
 //
 // # Durability
 //
-// TestModel checks the guarantees in docs/guide/durability.md. Its plans consist of writes, deletions, versioned writes
+// TestModel checks the guarantees in docs/durability.md. Its plans consist of writes, deletions, versioned writes
 // and TTLs, mixed with crashes, clean restarts, wiped, damaged and copied disks, partitions, clock jumps and outages
 // that last weeks. They run with scaled timers, on nodes with different KeepInfos. In two of three plans, sessions and
 // jobs come and go beside those keys, and exceed tombstone budgets that differ between nodes. After each step, the oracle

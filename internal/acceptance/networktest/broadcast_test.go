@@ -34,7 +34,7 @@ const (
 	challengeRecovery = 10 * time.Second
 
 	defaultAdvert = 20 * time.Millisecond
-	advisedAdvert = 200 * time.Millisecond // from "Slow or metered links" in docs/guide/zones.md
+	advisedAdvert = 200 * time.Millisecond // from "Slow or metered links" in docs/cluster.md
 )
 
 // A score is the result of one run, or the limits that the result must stay below.

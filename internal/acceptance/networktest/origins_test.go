@@ -290,7 +290,7 @@ func TestDefaultLimitOnOrigins(t *testing.T) {
 	}
 }
 
-// TestCostOfPastRuns measures the figures in docs/reference/limits.md, which are for GRAPEVINE_FULL=1. It compares entries
+// TestCostOfPastRuns measures the figures in docs/benchmarks.md, which are for GRAPEVINE_FULL=1. It compares entries
 // that have one writer with the same entries from as many past runs.
 func TestCostOfPastRuns(t *testing.T) {
 	runs := 500

@@ -154,7 +154,7 @@ func TestSnapshotIgnoresDepartureDuringIteration(t *testing.T) {
 	r.want(count == 3, "All yields %d entries, want 3", count)
 }
 
-// This follows "Replacing a key" in docs/guide/entries.md.
+// This follows "Replacing a key" in docs/entries.md.
 func TestReplacedKeyIsNeverMissingOnAnotherNode(t *testing.T) {
 	r, nodes := start(t, 3)
 	from, to := nodes[0], nodes[2]

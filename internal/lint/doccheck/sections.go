@@ -14,7 +14,7 @@ var (
 )
 
 // Sections checks that every section that the given Go files cite is a heading of its page. A citation has the form
-// "Callbacks" in gossip/DESIGN.md, may list several titles, and may span the lines of a comment. The page is relative
+// "Compatibility" in docs/internals/protocol.md, may list several titles, and may span the lines of a comment. The page is relative
 // to the directory of the Go file, or else to the nearest directory above it that has such a page.
 func Sections(fsys fs.FS, sources []string) []error {
 	var errs []error
