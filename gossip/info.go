@@ -37,6 +37,8 @@ type Info struct {
 
 	// Own reports whether this Gossip wrote the entry. It is false for entries that the node wrote before a
 	// restart, including those loaded from the Store.
+	//
+	// The entries of an earlier run still have the node's NodeID, by which a restarted program can find them.
 	Own bool
 
 	// Announced reports whether the entry was written by [Gossip.Announce]. Such an entry is valid only while its writer

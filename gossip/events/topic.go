@@ -32,6 +32,9 @@ type Topic[T any] struct {
 
 // NewTopic returns a Topic with the given name, codec and options. It does not validate them; if they are invalid,
 // the Topic's methods return an error.
+//
+// If the name is longer than 64 bytes, or contains "%", "+" or "~", the keys of the events and the status page have an
+// alias in its place. Always subscribe by the name, because the alias, used as a name, is another topic.
 func NewTopic[T any](name string, codec gossip.Codec[T], opts *Options) Topic[T] {
 	return Topic[T]{name: name, codec: codec, opts: *cmp.Or(opts, &Options{})}
 }

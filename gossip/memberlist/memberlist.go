@@ -45,6 +45,10 @@ type Options struct {
 	// received one with the same ID in the last minute. A copy is normally not sent, so a reply or a write that shares an ID with
 	// another member's message is lost. A message whose ID is empty is never a copy.
 	//
+	// Without BroadcastID, bridges that notice changed or late copies fall back to memberlist's gossip for ten minutes at a
+	// time, even if the option is deployed meanwhile. Fewer than ten bridges notice only some copies. A bridge that has
+	// fallen back does worse than memberlist when it is short of CPU time.
+	//
 	// BroadcastID is called concurrently, and also for best-effort messages, so it must accept any bytes. It must not modify
 	// or retain msg, or call the Memberlist.
 	BroadcastID func(msg []byte) string

@@ -5,8 +5,8 @@
 //	registry.MustRegister(metrics.New(node.Gossip, nil))
 //
 // All metric names start with "grapevine_". Durations are in seconds and sizes are in bytes. Names that contain
-// "infos" refer to entries, which the API calls infos. Each metric's help text defines it, and docs/operations.md
-// in the repository lists symptoms with their likely causes. This package's directory also contains Prometheus
+// "infos" refer to entries, which the API calls infos. Each metric's help text defines it, and the section
+// "Symptoms" below gives likely causes. This package's directory also contains Prometheus
 // alerting rules (alerts.yml) and a Grafana dashboard (dashboard.json).
 //
 // # Several nodes in one process
@@ -68,6 +68,51 @@
 // grapevine_callback_delay_seconds, grapevine_callback_panics_total, grapevine_paused_seconds_total,
 // grapevine_clock_offset_seconds, grapevine_certificate_needs_care, grapevine_store_errors_total and
 // grapevine_resolver_errors_total. The description of each alert says how to respond.
+//
+// # Symptoms
+//
+// These changes in the other metrics have a likely cause:
+//
+//   - grapevine_sentinel_delay_seconds exceeds a second: at least one node is short of CPU.
+//   - grapevine_round_trip_seconds is high: a bad route; Status().Links names the peer.
+//   - grapevine_accepts_total keeps growing, or grapevine_infos_received_total grows more than twice as fast as
+//     grapevine_infos_taken_total: links are unstable; search the log for "link down".
+//   - grapevine_grafts_total grows although links are stable: packet loss, or a peer that is short of CPU.
+//   - grapevine_infos_sent_total grows much faster on one node: it forwards most updates, or its peers keep rejoining.
+//   - grapevine_dial_failures_total keeps growing with grapevine_dials_total: normal for an hour after a crash.
+//     Otherwise, see "dial failed" at level Debug.
+//   - grapevine_accepts_dropped_total grows: something opens too many connections to the port.
+//   - grapevine_redirects_total grows although no nodes are joining: MaxPeers is too low.
+//   - grapevine_zone_sent_bytes_total grows mostly outside the zone: some nodes have no zone.
+//   - grapevine_plaintext_allowed is 1: encryption is being turned on or off. grapevine_plaintext_links counts the
+//     links that are not encrypted.
+//   - grapevine_calls_failed_total is a large share of grapevine_calls_total: timeouts, if
+//     grapevine_calls_uncertain_total grows too. Unlike the metrics by method, these include interrupted calls as
+//     failed.
+//   - grapevine_call_dial_failures_total grows with grapevine_call_dials_total: a member's advertised address is
+//     unreachable.
+//   - grapevine_calls_rejected_total grows: with cause="busy", a slow handler; see grapevine_call_handlers_running.
+//     Otherwise, different versions of your program.
+//   - grapevine_call_handler_panics_total grows: a bug; the log has the stack trace.
+//   - grapevine_event_gaps_total and grapevine_events_missed_total grow: a slow subscriber, or too little Capacity or
+//     Retention.
+//   - grapevine_events_throttled_total grows: more than Capacity events per second on a topic.
+//   - grapevine_events_refused_total grows: Publish fails; the log and the status page give the cause.
+//   - grapevine_event_topics stays at events.MaxTopics: each further topic displaces another, which costs two more
+//     writes.
+//   - grapevine_withdrawal_retention_seconds is shorter than the outages that you expect: Limits.Tombstones is too low.
+//     The evictions that grapevine_withdrawals_evicted_total counts are routine on a busy service.
+//   - grapevine_ratelimit_tenant_limits differs between nodes: a node has missed a call of SetTenantLimit.
+//   - grapevine_ratelimit_evicted_total or grapevine_ratelimit_omitted_total grows: too many tenants, so those with the
+//     fewest requests can exceed their limits.
+//   - grapevine_ratelimit_report_interval_seconds exceeds 1: heavy traffic delays reports, so bursts exceed their
+//     limits by more.
+//   - grapevine_ratelimit_malformed_total grows: your program writes keys under ratelimit:.
+//   - grapevine_watch_events_dropped_total grows: a watch with WatchOptions.Every is too slow for its buffer.
+//   - grapevine_log_events_dropped_total grows: the Logger or Observer is too slow.
+//   - grapevine_commands_dropped_total grows: the node was stopped before its writers.
+//   - grapevine_clocks_ahead_total grows: a clock or the version of a write is in the future.
+//   - grapevine_bad_system_configs_total grows: a system config could not be decoded.
 //
 // # Informational metrics
 //
