@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -71,7 +72,7 @@ func TestAdvanceInBubbleWaitsDuringGarbageCollections(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1))
 	synctest.Test(t, func(t *testing.T) {
 		clk := gossiptest.NewClock(time.Time{})
-		for i := range 60 {
+		for i := range shortrun.Size(60, 2) {
 			var last atomic.Pointer[[]*int]
 			var isDone atomic.Bool
 			work := func() {
@@ -153,7 +154,7 @@ func TestAdvanceStopsAtEveryTimer(t *testing.T) {
 }
 
 func TestNodesWorkWhileClockStandsStill(t *testing.T) {
-	for _, size := range []int{2, 3, 8} {
+	for _, size := range shortrun.Size([]int{2, 3, 8}, []int{3}) {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
 			eachManualClock(t, func(t *testing.T, net *gossiptest.Network, advance func(time.Duration)) {
 				ctx, began := patience(t), net.Clock().Now()

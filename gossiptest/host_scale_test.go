@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // newSlow creates an application that takes a second to start, and another to stop.
@@ -162,7 +163,7 @@ func TestAddOutlastsCrash(t *testing.T) {
 
 // TestEveryFaultMayPrecedeItsHost names one host that is added during the fault, and one that is added afterward.
 func TestEveryFaultMayPrecedeItsHost(t *testing.T) {
-	for _, k := range fault.Kinds() {
+	for _, k := range shortrun.Rows(6, fault.Kinds()) {
 		t.Run(k.String(), func(t *testing.T) {
 			attempts(t, 1, func(s *Sim) {
 				c := NewCluster(s, 2, func(h *Host) *gossip.Gossip {

@@ -11,55 +11,40 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// A remoteStore stands for a database server, which each call takes some time to reach.
-type remoteStore struct {
-	storage.Store
-	latency time.Duration
-}
-
-func (s remoteStore) reach(ctx context.Context) {
-	select {
-	case <-time.After(s.latency):
-	case <-ctx.Done():
+// rewriting returns a store that passes the context and the key of each Get and Put through f.
+func rewriting(base storage.Store, f func(context.Context, string) (context.Context, string)) storage.Store {
+	return &gossipfake.Store{
+		Base:    base,
+		GetFunc: func(ctx context.Context, key string) ([]byte, error) { return base.Get(f(ctx, key)) },
+		PutFunc: func(ctx context.Context, key string, value []byte) error {
+			ctx, key = f(ctx, key)
+			return base.Put(ctx, key, value)
+		},
 	}
 }
 
-func (s remoteStore) Get(ctx context.Context, key string) ([]byte, error) {
-	s.reach(ctx)
-	return s.Store.Get(ctx, key)
+func otherKey(ctx context.Context, _ string) (context.Context, string) { return ctx, "other" }
+
+func otherContext(_ context.Context, key string) (context.Context, string) {
+	return context.Background(), key
 }
 
-func (s remoteStore) Put(ctx context.Context, key string, value []byte) error {
-	s.reach(ctx)
-	return s.Store.Put(ctx, key, value)
-}
-
-// A renamingStore changes the keys that it passes on, and a detachedStore the context.
-type (
-	renamingStore struct{ storage.Store }
-	detachedStore struct{ storage.Store }
-)
-
-func (s renamingStore) Get(ctx context.Context, _ string) ([]byte, error) {
-	return s.Store.Get(ctx, "other")
-}
-
-func (s renamingStore) Put(ctx context.Context, _ string, value []byte) error {
-	return s.Store.Put(ctx, "other", value)
-}
-
-func (s detachedStore) Get(_ context.Context, key string) ([]byte, error) {
-	return s.Store.Get(context.Background(), key)
-}
-
-func (s detachedStore) Put(_ context.Context, key string, value []byte) error {
-	return s.Store.Put(context.Background(), key, value)
+// remoteStore stands for a database server, which each call takes some time to reach.
+func remoteStore(base storage.Store, latency time.Duration) storage.Store {
+	return rewriting(base, func(ctx context.Context, key string) (context.Context, string) {
+		select {
+		case <-time.After(latency):
+		case <-ctx.Done():
+		}
+		return ctx, key
+	})
 }
 
 // attach returns what a node on h uses in place of store.
@@ -133,8 +118,11 @@ func TestCrashCutsOffOwnStore(t *testing.T) {
 	}
 	for way, newNode := range ways {
 		for name, end := range ends {
+			if testing.Short() && way != "New" && name != "Crash" {
+				continue
+			}
 			t.Run(way+"/"+name, func(t *testing.T) {
-				attempts(t, 2, func(s *Sim) {
+				attempts(t, scaled(2, 1), func(s *Sim) {
 					store := new(storage.Memory)
 					c := NewCluster(s, 1, func(h *Host) storingNode {
 						n, err := newNode(h, store)
@@ -143,13 +131,13 @@ func TestCrashCutsOffOwnStore(t *testing.T) {
 						}
 						return n
 					})
-					s.RunFor(10 * time.Second)
+					s.RunFor(time.Duration(scaled(10, 3)) * time.Second)
 					g := c.App(0).g
 					if err := errors.Join(g.Put(s.Context(), "stored", nil, &gossip.WriteOptions{Stored: true}), g.Put(s.Context(), "last", nil, nil)); err != nil {
 						s.Fatal(err)
 					}
 					end(c, 0)
-					s.RunFor(10 * time.Second)
+					s.RunFor(time.Duration(scaled(10, 3)) * time.Second)
 					c.Start(0)
 					s.RunFor(time.Second)
 					if _, err := c.App(0).g.GetInfo("stored"); err != nil {
@@ -193,7 +181,7 @@ func TestNetworkCrashCutsOffStore(t *testing.T) {
 // TestCrashEndsCallOfOwnStore also checks that another process goes on using the store.
 func TestCrashEndsCallOfOwnStore(t *testing.T) {
 	attempts(t, 2, func(s *Sim) {
-		c, db := NewCluster(s, 2, newIdle), remoteStore{new(storage.Memory), time.Second}
+		c, db := NewCluster(s, 2, newIdle), remoteStore(new(storage.Memory), time.Second)
 		old, successor := attach(c.Host(0), db), attach(c.Host(1), db)
 		s.At(time.Second/2, func() { c.Crash(0) })
 		if err := old.Put(s.Context(), "a", []byte("old")); err == nil || s.Now() != time.Second/2 {
@@ -214,8 +202,8 @@ func TestStoreFaultsApplyOnce(t *testing.T) {
 	for name, newStore := range map[string]func(*Host) storage.Store{
 		"own":             func(*Host) storage.Store { return new(storage.Memory) },
 		"the host's":      (*Host).Store,
-		"other keys":      func(h *Host) storage.Store { return renamingStore{h.Store()} },
-		"another context": func(h *Host) storage.Store { return detachedStore{h.Store()} },
+		"other keys":      func(h *Host) storage.Store { return rewriting(h.Store(), otherKey) },
+		"another context": func(h *Host) storage.Store { return rewriting(h.Store(), otherContext) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			attempts(t, 2, func(s *Sim) {
@@ -246,7 +234,7 @@ func TestStoreFaultsApplyOnce(t *testing.T) {
 func TestCrashDamagesOwnStore(t *testing.T) {
 	for name, open := range map[string]func(*Host, *storage.Memory) storage.Store{
 		"memory": func(_ *Host, m *storage.Memory) storage.Store { return m },
-		"remote": func(_ *Host, m *storage.Memory) storage.Store { return remoteStore{m, time.Millisecond} },
+		"remote": func(_ *Host, m *storage.Memory) storage.Store { return remoteStore(m, time.Millisecond) },
 		"files": func(h *Host, _ *storage.Memory) storage.Store {
 			store, err := filestore.Open(h.Dir())
 			if err != nil {

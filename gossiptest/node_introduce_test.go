@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -82,7 +83,7 @@ func grow(t *testing.T, start starter, network *gossiptest.Network, configure fu
 }
 
 func TestNewNodesCanCallEachOther(t *testing.T) {
-	for _, tt := range []struct {
+	for _, tt := range shortrun.Rows(4, []struct {
 		name      string
 		bubble    bool
 		clock     func() clock.Clock
@@ -98,7 +99,7 @@ func TestNewNodesCanCallEachOther(t *testing.T) {
 		{name: "bubble with a manual clock", bubble: true, clock: func() clock.Clock { return gossiptest.NewClock(time.Time{}) }, nodes: 3},
 		{name: "all keep the sentinel", bubble: true, clock: clock.System, latency: time.Millisecond, nodes: 3,
 			configure: func(c *gossip.Config) { c.KeepSentinel = true }},
-	} {
+	}) {
 		if testing.Short() {
 			tt.nodes = min(tt.nodes, 3)
 		}
@@ -144,6 +145,9 @@ func TestNewNodesDoNotWaitForAbsentOnes(t *testing.T) {
 		"silenced": func(net *gossiptest.Network, n testNode) error { net.Silence(n.addr); return nil },
 		"cut off":  func(net *gossiptest.Network, n testNode) error { net.Partition([]transport.Addr{n.addr}); return nil },
 	} {
+		if testing.Short() && name != "cut off" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			forEachStarter(t, func(t *testing.T, start starter) {
 				synctest.Test(t, func(t *testing.T) {

@@ -70,6 +70,9 @@ func TestLongReportsAreAbridged(t *testing.T) {
 		return
 	}
 	for name, tt := range tests {
+		if testing.Short() && name != "failures" && name != "leak" {
+			continue
+		}
 		dir := t.TempDir()
 		text, _ := gossiptest.Again(t, child+"="+name, "TMPDIR="+dir, "TMP="+dir)
 		if n := strings.Count(text, "\n"); n > 105 || len(text) > 16000 || !utf8.ValidString(text) {

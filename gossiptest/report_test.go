@@ -13,6 +13,7 @@ import (
 // TestNumberOfSeeds checks that RunSeeds tries the requested number of seeds, unless the
 // environment sets another.
 func TestNumberOfSeeds(t *testing.T) {
+	t.Setenv("GOSSIPTEST_CHECK", "")
 	for _, c := range []struct {
 		env  string
 		n    int

@@ -41,6 +41,9 @@ func TestSeedsOutliveTheProcess(t *testing.T) {
 	}
 	line := regexp.MustCompile(`^gossiptest: ` + t.Name() + ` runs with (.*)\n(ends with seed \d+\n)`)
 	for way := range ways {
+		if testing.Short() && way != "os.Exit" {
+			continue
+		}
 		for _, variables := range []string{"GOSSIPTEST_RUNS=12", "GOSSIPTEST_BASE=1799137600 GOSSIPTEST_RUNS=12", "GOSSIPTEST_SEED=7"} {
 			text, code := again(t, strings.Fields(child+"="+way+" "+variables)...)
 			printed := line.FindStringSubmatch(text)

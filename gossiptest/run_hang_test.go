@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // saver holds a lock during a slow write to its store.
@@ -92,6 +93,7 @@ func TestHangInPreviewNamesRemedy(t *testing.T) {
 }
 
 func TestSlowCheckerIsNamed(t *testing.T) {
+	shortrun.Skip(t, "spins in a child process")
 	const child = "GOSSIPTEST_HANGS_IN_CHECK"
 	if os.Getenv(child) != "" {
 		gossiptest.RunWithShortHangTimeout(t, func(s *gossiptest.Sim) {

@@ -96,7 +96,7 @@ func TestFailedWithoutSim(t *testing.T) {
 		Run(t, func(*Sim) { t.Errorf("by itself") })
 		return
 	}
-	text, code := again(t, child+"=1", "GOSSIPTEST_CHECK=none")
+	text, code := again(t, child+"=1", "GOSSIPTEST_CHECK=none", "GOSSIPTEST_RUNS=")
 	if code != 1 || strings.Count(text, "by itself") != 1 || !strings.Contains(text, "(run 1 of 10) failed through the *testing.T") {
 		t.Errorf("the process ends with %d:\n%s", code, text)
 	}
@@ -105,6 +105,7 @@ func TestFailedWithoutSim(t *testing.T) {
 // TestBaseSelectsSeeds checks that GOSSIPTEST_BASE selects other seeds, and the same ones each
 // time.
 func TestBaseSelectsSeeds(t *testing.T) {
+	t.Setenv("GOSSIPTEST_RUNS", "")
 	seeds := func(base string) (list []uint64) {
 		t.Setenv("GOSSIPTEST_BASE", base)
 		t.Setenv("GOSSIPTEST_CHECK", "none")

@@ -111,6 +111,7 @@ func TestSameFailure(t *testing.T) {
 // TestConcurrentWritesPassTheCheck has goroutines of one host write at the same instants. The Go scheduler
 // orders the writes, so two runs of a seed differ, which is not the fault of the application.
 func TestConcurrentWritesPassTheCheck(t *testing.T) {
+	t.Setenv("GOSSIPTEST_CHECK", "")
 	RunSeeds(t, scaled(defaultRuns, 2), func(s *Sim) {
 		c := NewCluster(s, 2, newMember)
 		for i := range 5 {

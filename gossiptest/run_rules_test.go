@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -289,6 +290,7 @@ func TestPanicNamesHost(t *testing.T) {
 // TestEndlessGoroutineEndsProcess checks that a goroutine that never waits is reported with its
 // host, and ends the process.
 func TestEndlessGoroutineEndsProcess(t *testing.T) {
+	shortrun.Skip(t, "spins in a child process")
 	const child = "GOSSIPTEST_ENDLESS"
 	if os.Getenv(child) != "" {
 		r := &runner{t: t, name: t.Name(), settings: settings{runs: 1}, dir: t.TempDir(), hangTimeout: 20 * time.Millisecond, fail: func(s string) { t.Error(s) }}

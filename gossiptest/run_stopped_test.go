@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // stoppedFor is the interval at which the parent resumes a process that starve has stopped.
@@ -38,6 +40,7 @@ func starve(limit time.Duration) {
 // TestStoppedProcessIsNoHang checks that no limit expires while the process is stopped. Each case takes longer than its
 // limit in real time, but needs only a small part of it in CPU time.
 func TestStoppedProcessIsNoHang(t *testing.T) {
+	shortrun.Skip(t, "spins in child processes")
 	const child, limit = "GOSSIPTEST_STOPS", 100 * time.Millisecond
 	run := func(t *testing.T, body func(*Sim)) {
 		r := &runner{t: t, name: t.Name(), settings: settings{runs: 1, check: "none"}, dir: t.TempDir(), hangTimeout: limit, body: body, fail: func(s string) { t.Error(s) }}

@@ -95,7 +95,7 @@ func TestWaitsForever(t *testing.T) {
 // TestLongWaitIsNoHang checks that a test may wait arbitrarily long in time.Sleep, or for a goroutine that is in
 // RunFor, with or without an Always.
 func TestLongWaitIsNoHang(t *testing.T) {
-	attempts(t, 2, func(s *Sim) {
+	attempts(t, scaled(2, 1), func(s *Sim) {
 		NewCluster(s, 2, newMember)
 		s.MaxSteps(20_000)
 		s.Always("all is well", func() error { return nil })

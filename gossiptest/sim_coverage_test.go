@@ -61,6 +61,7 @@ func TestStrict(t *testing.T) {
 }
 
 func TestSometimes(t *testing.T) {
+	t.Setenv("GOSSIPTEST_RUNS", "")
 	var place string
 	body := func(s *Sim) {
 		s.Sometimes("first seed", s.Seed()%2 == 1)
@@ -107,6 +108,7 @@ func TestFailurePlace(t *testing.T) {
 
 // TestWarning checks that a test that passes prints its warning once, even without go test -v.
 func TestWarning(t *testing.T) {
+	t.Setenv("GOSSIPTEST_RUNS", "")
 	if os.Getenv("GOSSIPTEST_TEST_WARNING") != "" {
 		RunSeeds(t, 3, func(s *Sim) {
 			NewCluster(s, 2, newIdle)

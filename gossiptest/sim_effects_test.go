@@ -14,10 +14,11 @@ import (
 func wantVerdict(t *testing.T, want string, body func(*Sim)) {
 	t.Helper()
 	t.Setenv("GOSSIPTEST_CHECK", "none")
+	t.Setenv("GOSSIPTEST_RUNS", "")
 	if got := Failure(t, 2, body); !strings.Contains(got, want) || (got == "") != (want == "") {
 		t.Errorf("the report is %q, want %q", got, want)
 	}
-	if want == "" {
+	if want == "" || testing.Short() && !strings.HasSuffix(t.Name(), "/after_the_end") {
 		return
 	}
 	if got := Failure(t, 1, func(s *Sim) { body(s); s.AllowNoEffect() }); got != "" {
@@ -89,7 +90,7 @@ func withNodes(f func(*Sim, nodeCluster)) func(*Sim) {
 }
 
 func TestFaultsWithoutEffect(t *testing.T) {
-	const tick = 50 * time.Millisecond
+	const tick = 10 * time.Millisecond
 	on := func(k fault.Kind, hosts ...int) fault.Fault {
 		return fault.Fault{Kind: k, At: tick, For: tick, Nodes: hosts}
 	}

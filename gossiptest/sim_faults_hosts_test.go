@@ -30,7 +30,7 @@ var lifeFaults = []struct {
 func TestFaultsOfHosts(t *testing.T) {
 	for _, tt := range lifeFaults {
 		t.Run(tt.kind.String(), func(t *testing.T) {
-			attempts(t, 3, func(s *Sim) {
+			attempts(t, scaled(3, 1), func(s *Sim) {
 				s.Network(NetworkModel{Latency: streamLatency, Jitter: -1})
 				log := newStreams()
 				c := NewCluster(s, 2, func(h *Host) *streamer { return &streamer{h: h, log: log} })

@@ -28,12 +28,12 @@ func TestWrapDial(t *testing.T) {
 	})
 }
 
-// slowDial is a transport whose Dial is slow.
-type slowDial struct{ transport.Transport }
-
-func (s slowDial) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	time.Sleep(200 * time.Millisecond)
-	return s.Transport.Dial(ctx, to)
+// slowDial returns a transport whose Dial is slow.
+func slowDial(base transport.Transport) transport.Transport {
+	return &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		time.Sleep(200 * time.Millisecond)
+		return base.Dial(ctx, to)
+	}}
 }
 
 // TestWrapDialAcrossShortPartition checks a partition that breaks the simulated link
@@ -42,7 +42,7 @@ func TestWrapDialAcrossShortPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, w := memnet.New(nil, nil), gossiptest.NewWeather(nil)
 		w.Network(gossiptest.NetworkModel{Latency: 50 * time.Millisecond, Jitter: -1})
-		a, b := gossiptest.Wrap(slowDial{n.Listen("")}, w), gossiptest.Wrap(n.Listen(""), w)
+		a, b := gossiptest.Wrap(slowDial(n.Listen("")), w), gossiptest.Wrap(n.Listen(""), w)
 		defer a.Close()
 		defer b.Close()
 		w.Faults(fault.Fault{Kind: fault.Partition, At: 40 * time.Millisecond, For: 20 * time.Millisecond, Nodes: []int{0}})

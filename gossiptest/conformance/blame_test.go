@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -185,7 +186,7 @@ func TestTransportFaultsQuoteTheirRules(t *testing.T) {
 	withHeader := func(b *baseTransport) brokenTransport {
 		return brokenTransport{baseTransport: b, link: func(l transport.Link) transport.Link { return headerLink{l} }}
 	}
-	for _, tt := range []struct {
+	for _, tt := range shortrun.Rows(4, []struct {
 		how, only string // only names the case to run, instead of the suite from its start
 		wrap      breakTransport
 		rule      string
@@ -220,7 +221,7 @@ func TestTransportFaultsQuoteTheirRules(t *testing.T) {
 				return l, err
 			}}
 		}, "A dial or an incoming connection that fails"},
-	} {
+	}) {
 		t.Run(tt.how, func(t *testing.T) {
 			h := baseHarness(tt.wrap)
 			cases := slices.DeleteFunc(conformance.TransportCases(h), func(c conformance.TransportCase) bool {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -104,7 +105,7 @@ func TestCanceledCallsEndWithTheirCase(t *testing.T) {
 }
 
 func TestAdviceOnCallThatOutlastsItsContext(t *testing.T) {
-	for _, tt := range []struct {
+	for _, tt := range shortrun.Rows(2, []struct {
 		how        string
 		lingering  lingering
 		wantAdvice bool
@@ -113,7 +114,7 @@ func TestAdviceOnCallThatOutlastsItsContext(t *testing.T) {
 		{"cleans up first", lingering{delay: 300 * time.Millisecond}, false},
 		{"waits for its timeout", lingering{delay: 3 * time.Second}, true},
 		{"can be canceled only while it connects", lingering{connecting: 10 * time.Millisecond, delay: 3 * time.Second}, true},
-	} {
+	}) {
 		t.Run(tt.how, func(t *testing.T) {
 			for call, report := range tt.lingering.reports(t) {
 				if strings.Contains(report, call+" was still waiting") != tt.wantAdvice {

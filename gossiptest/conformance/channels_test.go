@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -110,6 +111,7 @@ func takeFrom[T any](open context.Context, c <-chan T) (none T, err error) {
 }
 
 func TestChannels(t *testing.T) {
+	shortrun.Skip(t, "runs the whole suite in real time")
 	conformance.TestTransport(t, conformance.TransportHarness{
 		New: func(t *testing.T, n int) (ts []transport.Transport) {
 			network := new(Channels)

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // manualClocks returns a harness for gossiptest.Clock, wrapped by br unless br is nil.
@@ -31,7 +32,7 @@ func manualClocks(br func(c *gossiptest.Clock) clock.Clock) conformance.ClockHar
 }
 
 func TestClockContract(t *testing.T) {
-	for _, c := range []struct {
+	for _, c := range shortrun.Rows(4, []struct {
 		name string
 		h    conformance.ClockHarness
 	}{
@@ -39,7 +40,7 @@ func TestClockContract(t *testing.T) {
 		{name: "System", h: conformance.ClockHarness{New: func(*testing.T) clock.Clock { return clock.System() }}},
 		{name: "From", h: conformance.ClockHarness{New: func(*testing.T) clock.Clock { return clock.From(time.Now, time.AfterFunc) }}},
 		{name: "Wrap", h: conformance.ClockHarness{New: func(*testing.T) clock.Clock { return clock.Wrap(bclock.New()) }}},
-	} {
+	}) {
 		t.Run(c.name, func(t *testing.T) { conformance.TestClock(t, c.h) })
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -24,12 +25,13 @@ func runNamed(t *testing.T, name string, h conformance.TransportHarness) error {
 	return nil
 }
 
-// slowStore takes ten seconds to read.
-type slowStore struct{ storage.Store }
-
-func (s slowStore) Get(ctx context.Context, key string) ([]byte, error) {
-	<-time.After(10 * time.Second)
-	return s.Store.Get(ctx, key)
+// slowStore returns a store that takes ten seconds to read.
+func slowStore(*testing.T, string) storage.Store {
+	base := new(storage.Memory)
+	return &gossipfake.Store{Base: base, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		<-time.After(10 * time.Second)
+		return base.Get(ctx, key)
+	}}
 }
 
 // TestSlowIsNotHung checks that a slow plugin passes if it has the time, and is otherwise not said to hang.
@@ -57,7 +59,7 @@ func TestSlowIsNotHung(t *testing.T) {
 		},
 		"store": func(t *testing.T, timeout time.Duration) error {
 			h := conformance.StoreHarness{Timeout: timeout,
-				Open: func(*testing.T, string) storage.Store { return slowStore{new(storage.Memory)} }}
+				Open: slowStore}
 			return conformance.StoreCases(h)[2].Run(t, h)
 		},
 	} {

@@ -120,6 +120,9 @@ func TestWatcherMayFailWithinLag(t *testing.T) {
 		"restarts early too":      {at: 2, again: 10, down: almostLag, resolves: true},
 		"has short sessions":      {lasts: 100 * time.Millisecond, announces: true},
 	} {
+		if testing.Short() && how != "reconnects" {
+			continue
+		}
 		h := r.harness()
 		for _, c := range conformance.ResolverCases(h) {
 			t.Run(how+"/"+c.Name, func(t *testing.T) {

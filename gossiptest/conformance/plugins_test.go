@@ -15,6 +15,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -94,6 +95,7 @@ func (p Pipes) Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 }
 
 func TestPipes(t *testing.T) {
+	shortrun.Skip(t, "runs the whole suite in real time")
 	silent := transport.MakeAddr("pipe", "silent")
 	conformance.TestTransport(t, conformance.TransportHarness{
 		New: func(t *testing.T, n int) (ts []transport.Transport) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -56,7 +57,7 @@ var blockedStores = []brokenStoreKind{
 // TestWaitForLock checks which waits for a lock fail a store, in each method, and whether Flaky or Waiting holds the lock.
 func TestWaitForLock(t *testing.T) {
 	var calls atomic.Int32
-	for _, tt := range []struct {
+	for _, tt := range shortrun.Rows(4, []struct {
 		how      string
 		wait     lockWait
 		isBroken bool
@@ -83,7 +84,7 @@ func TestWaitForLock(t *testing.T) {
 			}
 			return ctx.Err()
 		}},
-	} {
+	}) {
 		wantResult := func(t *testing.T, method string, err error) {
 			t.Helper()
 			if isBlamed := strings.Contains(fmt.Sprint(err), method+" was still waiting"); isBlamed != tt.isBroken || err != nil && !isBlamed {

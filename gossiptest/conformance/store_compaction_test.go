@@ -18,6 +18,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -192,7 +193,7 @@ func TestCrashDuringCompaction(t *testing.T) {
 		t.Skip("the suite sees temporary files only on Linux")
 	}
 	const lost = "after a crash during compaction that left"
-	for i, tt := range []struct {
+	for i, tt := range shortrun.Rows(7, []struct {
 		design journalDesign
 		want   string // a part of the error, or of the list of what was not checked
 	}{
@@ -210,7 +211,7 @@ func TestCrashDuringCompaction(t *testing.T) {
 		{journalDesign{"close", "truncates"}, "not checked: nothing"},
 		{journalDesign{"never", "truncates"}, "remedy: the suite saw no"},
 		{journalDesign{"garbage", "none"}, "remedy: the suite saw no"},
-	} {
+	}) {
 		t.Run(tt.design.when+"/"+tt.design.temp, func(t *testing.T) {
 			if testing.Short() && i >= 2 {
 				t.Skip("writes tens of megabytes")

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -78,13 +79,13 @@ func (s pagedStore) Put(ctx context.Context, key string, value []byte) error {
 // TestCrashesOfFiles checks that the suite tells a store that a crash corrupts from one that only a slow copy of its
 // files would. In a bubble, the suite and the store take turns, so the result does not depend on timing.
 func TestCrashesOfFiles(t *testing.T) {
-	for _, tt := range []struct{ journal, name, says string }{
+	for _, tt := range shortrun.Rows(5, []struct{ journal, name, says string }{
 		{"", "torn-write", "without a journal on disk"},
 		{"removed", "torn-write", ""},
 		{"truncated", "torn-write", ""},
 		{"late", "crash-during-put", "during the Put of a large value"},
 		{"removed", "crash-during-put", ""},
-	} {
+	}) {
 		t.Run(tt.name+"/"+tt.journal, func(t *testing.T) {
 			open := func(_ *testing.T, dir string) storage.Store { return pagedStore{dir, tt.journal, new(sync.Mutex)} }
 			h := conformance.StoreHarness{Open: open,

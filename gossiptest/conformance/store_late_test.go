@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // writingLate returns a store in which a canceled call of method takes effect after the next call of trigger for its key.
@@ -45,7 +47,7 @@ func writingLate(method, trigger string) breakStore {
 // TestLateWritesPass checks that a failed write may take effect even after a later one has succeeded.
 func TestLateWritesPass(t *testing.T) {
 	for _, method := range []string{"Put", "Delete"} {
-		for _, trigger := range []string{"Get", "Put"} {
+		for _, trigger := range shortrun.Rows(2, []string{"Get", "Put"}) {
 			for _, name := range []string{"context-ends", "interrupted"} {
 				h := baseStores(writingLate(method, trigger))
 				if err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, name, h) }); err != nil {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // listing is a store with another List.
@@ -268,7 +269,7 @@ func brokenListKinds() (kinds []brokenStoreKind) {
 }
 
 func TestListRulesAreQuoted(t *testing.T) {
-	for _, b := range brokenLists {
+	for _, b := range shortrun.Rows(8, brokenLists) {
 		t.Run(b.caughtBy+"/"+b.how, func(t *testing.T) {
 			err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, b.caughtBy, baseStores(b.store)) })
 			wantRule(t, err, b.rule, storeContract)
@@ -293,6 +294,9 @@ func TestUnusualListsPass(t *testing.T) {
 			return slices.Concat(keys, keys)
 		}),
 	} {
+		if testing.Short() && how != "pages by key" {
+			continue
+		}
 		h := baseStores(store)
 		for _, c := range conformance.StoreCases(h) {
 			if !strings.HasPrefix(c.Name, "list") && c.Name != "returned-bytes" {

@@ -23,6 +23,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/storage"
@@ -295,7 +296,7 @@ func overlapping(t *testing.T, f func(run func(name string, test func(*testing.T
 func TestStoresWithAServer(t *testing.T) {
 	const separate = "One store must then neither change nor list"
 	overlapping(t, func(run func(string, func(*testing.T))) {
-		for _, tt := range []struct {
+		for _, tt := range shortrun.Rows(5, []struct {
 			name, how string
 			design    clientDesign
 			rule      string // "" if the store must pass, and the case must use the proxy
@@ -314,7 +315,7 @@ func TestStoresWithAServer(t *testing.T) {
 			{"lost-connection", "is correct, with TLS", clientDesign{listens: "localhost"}, ""},
 			{"lost-connection", "takes an error for a missing key", clientDesign{hidesErrors: true}, "If it cannot tell"},
 			{"lost-connection", "skips a write of the previous value", clientDesign{skipsSame: true}, "A call that starts after a Put"},
-		} {
+		}) {
 			run(tt.name+"/"+tt.how, func(t *testing.T) {
 				report, err := reportStoreCase(t, tt.name, tt.design.harness(t))
 				if tt.rule != "" {

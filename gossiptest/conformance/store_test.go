@@ -13,10 +13,12 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
 func TestCorrectStorePasses(t *testing.T) {
+	shortrun.Skip(t, "TestCorrectStorePassesInBubble runs the same cases")
 	h := baseStores(nil)
 	h.Soak = -1 // TestCorrectStorePassesInBubble runs the long cases
 	conformance.TestStore(t, h)
@@ -49,7 +51,7 @@ func TestStoreWithoutTest(t *testing.T) {
 		dirs = append(dirs, dir, image)
 		return crash(t, s, dir, image)
 	}
-	for _, c := range conformance.StoreCases(h) {
+	for _, c := range shortrun.Rows(6, conformance.StoreCases(h)) {
 		if err := c.Run(nil, h); err != nil {
 			t.Error(err)
 		}
@@ -63,6 +65,7 @@ func TestStoreWithoutTest(t *testing.T) {
 
 // TestMemory checks the store of package storage.
 func TestMemory(t *testing.T) {
+	shortrun.Skip(t, "TestCorrectStorePassesInBubble runs the same cases on another store")
 	conformance.TestStore(t, conformance.StoreHarness{
 		Open: func(t *testing.T, dir string) storage.Store { return new(storage.Memory) },
 		Soak: time.Millisecond, // nothing in this store depends on time
@@ -137,7 +140,7 @@ func TestStoreErrorIsWrapped(t *testing.T) {
 // TestHostStore checks the store of a simulated host, which crashes with the host.
 func TestHostStore(t *testing.T) {
 	t.Setenv("GOSSIPTEST_CHECK", "none") // some cases race calls with cancellation or crashes
-	for _, c := range conformance.StoreCases(conformance.StoreHarness{Crash: baseStores(nil).Crash}) {
+	for _, c := range shortrun.Rows(12, conformance.StoreCases(conformance.StoreHarness{Crash: baseStores(nil).Crash})) {
 		t.Run(c.Name, func(t *testing.T) {
 			gossiptest.RunSeeds(t, scaled(10, 1), func(s *gossiptest.Sim) {
 				hosts := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) idle { return idle{} })

@@ -17,7 +17,7 @@ var longCases = []string{"churn", "volume", "history", "many-lookups", "many-cha
 
 // testBroken runs each broken implementation with the case that is supposed to catch it, and checks that every case
 // catches at least one. caseName returns a case's name. describeBug returns the name of the case that must catch an
-// implementation, and a description of its bug.
+// implementation, and a description of its bug. Under -short, each case runs with only its first implementation.
 func testBroken[C, B any](t *testing.T, cases []C, caseName func(C) string, broken []B, describeBug func(B) (caughtBy, how string), run func(t *testing.T, c C, b B) error) {
 	tried := map[string]bool{}
 	for _, b := range broken {
@@ -27,7 +27,11 @@ func testBroken[C, B any](t *testing.T, cases []C, caseName func(C) string, brok
 			t.Errorf("no case is named %s", caughtBy)
 			continue
 		}
+		isFirst := !tried[caughtBy]
 		tried[caughtBy] = true
+		if testing.Short() && !isFirst {
+			continue
+		}
 		t.Run(caughtBy+"/"+how, func(t *testing.T) {
 			if testing.Short() && slices.Contains(longCases, caughtBy) {
 				t.Skip("-short leaves out this case")

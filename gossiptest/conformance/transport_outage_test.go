@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -26,7 +27,7 @@ func reportTransportCase(t *testing.T, name string, h conformance.TransportHarne
 }
 
 func TestCorrectTransportsOutlastOutages(t *testing.T) {
-	for _, tt := range []struct {
+	for _, tt := range shortrun.Rows(5, []struct {
 		how       string
 		kind      clientKind
 		mayAdvise bool
@@ -40,7 +41,7 @@ func TestCorrectTransportsOutlastOutages(t *testing.T) {
 		{"blocks in Dial", clientKind{links: resumes, dialBlocks: true}, false},
 		{"backs off", clientKind{delay: time.Second, backsOff: true}, false},
 		{"reconnects slowly", clientKind{links: resumes, delay: 45 * time.Second}, false},
-	} {
+	}) {
 		for _, name := range []string{"lost-connection", "redial"} {
 			t.Run(tt.how+"/"+name, func(t *testing.T) {
 				report, err := reportTransportCase(t, name, tt.kind.harness())
@@ -57,7 +58,7 @@ func TestCorrectTransportsOutlastOutages(t *testing.T) {
 
 func TestOutagesFindFaults(t *testing.T) {
 	const redial, noLoss = "Dial must succeed again", "While the link is open, no frame may be lost."
-	for _, tt := range []struct {
+	for _, tt := range shortrun.Rows(4, []struct {
 		caughtBy, how string
 		kind          clientKind
 		rule          string
@@ -74,7 +75,7 @@ func TestOutagesFindFaults(t *testing.T) {
 		{"lost-connection", "loses unread frames", clientKind{links: skipsUnread}, noLoss},
 		{"lost-connection", "delivers nothing more", clientKind{links: staysDeaf}, noLoss},
 		{"lost-connection", "does not wrap ErrClosed", clientKind{links: reportsCause}, "Once a link or a transport is closed"},
-	} {
+	}) {
 		t.Run(tt.caughtBy+"/"+tt.how, func(t *testing.T) {
 			_, err := reportTransportCase(t, tt.caughtBy, tt.kind.harness())
 			wantRule(t, err, tt.rule, transportContract)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -23,6 +24,7 @@ func TestCorrectTransportPasses(t *testing.T) {
 }
 
 func TestCorrectTransportPassesInBubble(t *testing.T) {
+	shortrun.Skip(t, "TestCorrectTransportPasses runs the same cases in real time")
 	h := baseHarness(nil)
 	for _, c := range conformance.TransportCases(h) {
 		t.Run(c.Name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -46,7 +47,7 @@ func (l namedLink) Names() []string { return l.names() }
 
 // TestUnusualTransportsPass runs transports that keep the contract but do not behave like TCP.
 func TestUnusualTransportsPass(t *testing.T) {
-	for _, tt := range []struct {
+	for _, tt := range shortrun.Rows(4, []struct {
 		name, how string
 		transport breakTransport
 	}{
@@ -85,7 +86,7 @@ func TestUnusualTransportsPass(t *testing.T) {
 				}}
 			}}
 		}},
-	} {
+	}) {
 		t.Run(tt.name+"/"+tt.how, func(t *testing.T) {
 			if err := runNamed(t, tt.name, baseHarness(tt.transport)); err != nil {
 				t.Error(err)

@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -81,7 +82,7 @@ func TestWrapKeepsTheContract(t *testing.T) {
 			if c.name != "loss" {
 				h.Soak = -1 // the long cases run under the harshest conditions only
 			}
-			for _, tc := range conformance.TransportCases(h) {
+			for _, tc := range shortrun.Rows(9, conformance.TransportCases(h)) {
 				t.Run(tc.Name, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						if err := tc.Run(t, h); err != nil {

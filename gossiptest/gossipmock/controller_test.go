@@ -164,6 +164,9 @@ var advanceNotice = regexp.MustCompile(`and replays that run for its report:\n.*
 // finishes promptly.
 func TestUnexpectedCallEndsTest(t *testing.T) {
 	for name, c := range children {
+		if testing.Short() && name != "on a host of a Sim" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

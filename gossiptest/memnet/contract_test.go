@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -36,6 +37,7 @@ func harness(latency time.Duration) conformance.TransportHarness {
 }
 
 func TestNetworkContract(t *testing.T) {
+	shortrun.Skip(t, "TestNetworkContractWithLatency runs the same cases")
 	h := harness(0)
 	h.Soak = -1 // TestNetworkContractWithLatency covers the long cases in virtual time
 	conformance.TestTransport(t, h)

@@ -353,7 +353,8 @@ func TestNetworkChaos(t *testing.T) {
 }
 
 func chaos(t *testing.T, r *rand.Rand) {
-	const size, steps = 5, 60
+	const size = 5
+	steps := scaled(60, 15)
 	n := memnet.New(nil, &memnet.Options{Latency: 5 * time.Millisecond})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -409,7 +410,7 @@ func chaos(t *testing.T, r *rand.Rand) {
 			cancel()
 		}
 	}
-	if s := n.Stats(); s.Frames < steps || s.Links < steps {
+	if s := n.Stats(); int(s.Frames) < steps || int(s.Links) < steps {
 		t.Errorf("too little happened: %+v", s)
 	}
 	stop()

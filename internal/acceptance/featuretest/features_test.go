@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A transcript lists what the goroutines of a run have observed.
@@ -38,20 +39,16 @@ func TestEverythingIsReproducible(t *testing.T) {
 	if os.Getenv("GOSSIPTEST_CHECK") == "" {
 		t.Setenv("GOSSIPTEST_CHECK", "all")
 	}
-	seeds := 12
-	if testing.Short() {
-		seeds = 1
-	}
+	seeds, length, rounds := shortrun.Size(12, 1), shortrun.Size(8*time.Second, 2*time.Second), shortrun.Size(2, 1)
 	// A power loss differs from Silence only in the files of Host.Dir, which needs the runtime overlay.
 	kinds := slices.DeleteFunc(fault.Kinds(), func(k fault.Kind) bool { return k == fault.PowerLoss })
 	var lastSeed uint64
 	var last []string
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
-		const length = 8 * time.Second
 		seen, r := new(transcript), s.Rand()
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) *app { return newApp(h, seen) })
 		s.Chaos(fault.Chaos{Profile: fault.Realistic, Kinds: kinds, Within: length})
-		plan := slices.Concat(operations, operations, disruptions[r.IntN(len(disruptions)):][:1])
+		plan := slices.Concat(slices.Repeat(operations, rounds), disruptions[r.IntN(len(disruptions)):][:1])
 		for i, operation := range plan {
 			host, other, seed := r.IntN(hosts), r.IntN(hosts), r.Uint64()
 			// Half of the operations are repeated a moment later, so that identical calls wait together. No two calls

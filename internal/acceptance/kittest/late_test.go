@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A script is an application that runs a function, and then idles.
@@ -90,7 +91,7 @@ func addWorkers(s *gossiptest.Sim, way string, onReady func(readiness)) {
 // The checks report to the *testing.T, so an abandoned attempt must not reach them.
 func TestWorkersWaitOnlyForServers(t *testing.T) {
 	call := func(ctx context.Context, h *gossiptest.Host) { _, _ = h.Call(ctx, 1, nil) }
-	for _, tt := range []struct {
+	for _, tt := range shortrun.Rows(4, []struct {
 		name  string
 		first []role        // one for each earlier cluster
 		wait  time.Duration // how long the servers prepare, or 0 if the workers must not wait
@@ -120,7 +121,7 @@ func TestWorkersWaitOnlyForServers(t *testing.T) {
 			}
 		})}, 0},
 		{"client that joins much later", []role{after(time.Minute, serve)}, 0},
-	} {
+	}) {
 		for way, startTime := range map[string]time.Duration{"newApp": time.Second, "Run": 4 * time.Second} {
 			t.Run(tt.name+"/"+way, func(t *testing.T) {
 				if tt.wait > 0 {

@@ -6,11 +6,13 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A simulation keeps every written value for its report and for the comparison of runs. Both must share one copy.
 func TestWrittenValueIsRetainedOnce(t *testing.T) {
-	const writes, size = 100, 256 << 10
+	const size = 256 << 10
+	writes := shortrun.Size(100, 20)
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		s.SkipCheck()
 		c := startCluster(s, nil)
@@ -21,7 +23,7 @@ func TestWrittenValueIsRetainedOnce(t *testing.T) {
 				s.Fatal(err)
 			}
 		}
-		if copies := float64(heap.Live()-before) / (writes * size); copies > 1.5 {
+		if copies := float64(heap.Live()-before) / float64(writes*size); copies > 1.5 {
 			s.Errorf("the heap has grown by %.2f copies of each value, want about 1", copies)
 		}
 	})

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A verdict is what the kit does about a test.
@@ -49,7 +51,7 @@ func runChild(t *testing.T, strict string) string {
 	return string(out)
 }
 
-// checkUsages runs the usages with each value of GOSSIPTEST_STRICT, and checks their verdicts.
+// checkUsages runs the usages with each value of GOSSIPTEST_STRICT, and checks their verdicts. Under -short, it uses only the last value.
 func checkUsages(t *testing.T, strictValues []string, usages []usage) {
 	if os.Getenv(childVariable) != "" {
 		for _, u := range usages {
@@ -57,7 +59,7 @@ func checkUsages(t *testing.T, strictValues []string, usages []usage) {
 		}
 		return
 	}
-	for _, strict := range strictValues {
+	for _, strict := range shortrun.Size(strictValues, strictValues[len(strictValues)-1:]) {
 		out := runChild(t, strict)
 		logs := logsByTest(out)
 		for _, u := range usages {

@@ -346,7 +346,6 @@ func TestMisuseOfSimulator(t *testing.T) {
 		{"At without RunFor", failing, `misuse_test.go:\d+: .*did not run.*was due at 1m0s.*call Sim.RunFor`, simulate(1, func(s *gossiptest.Sim, _ cluster) {
 			s.At(time.Minute, func() { s.Log("checked") })
 		})},
-		{"method after the end", failing, `did not run.*returned at 2s`, strictRun(func(s *gossiptest.Sim, c cluster) { s.At(time.Minute, c.Heal) })},
 		{"partition without a duration", failing, "partition lasted no time.*set Fault.For", inject(partitionOf(0))},
 		{"loss without a duration", failing, "loss lasted no time", inject(fault.Fault{Kind: fault.Loss, Amount: 0.5})},
 		{"fault on all hosts", failing, "partition separated no nodes", inject(oneSecond(partitionOf(0, 1, 1)))},

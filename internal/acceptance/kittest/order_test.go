@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 type orderNode struct{ *gossip.Gossip }
@@ -69,12 +70,8 @@ func TestWritesDuringAPauseKeepTheirOrder(t *testing.T) {
 // A crashed node's event loop runs unscheduled until it notices the crash. It must not complete any call meanwhile, or a seed
 // would give different runs.
 func TestCallsFailWhenAPausedHostCrashes(t *testing.T) {
-	const callers = 50
-	seeds := 10
-	if testing.Short() {
-		seeds = 2
-	}
-	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
+	callers := shortrun.Size(50, 4)
+	gossiptest.RunSeeds(t, shortrun.Size(10, 1), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 1, newOrderNode)
 		g, errs := c.App(0), make(chan error, 3*callers)
 		s.Faults(fault.Fault{Kind: fault.Pause, At: time.Second, For: 5 * time.Second, Nodes: []int{0}})

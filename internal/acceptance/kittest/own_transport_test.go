@@ -125,6 +125,9 @@ func TestSeedsSuitOwnTransport(t *testing.T) {
 	}
 	for name, listen := range transports {
 		for way, start := range starts {
+			if testing.Short() && (name != "name" || way != "Start") {
+				continue
+			}
 			t.Run(name+"/"+way, func(t *testing.T) {
 				gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 					var nodes [3]atomic.Pointer[gossip.Gossip]

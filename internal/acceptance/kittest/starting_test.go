@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 func readyServers(ctx context.Context, s *gossiptest.Sim) *gossiptest.Cluster[*grapevine.Node] {
@@ -42,7 +43,7 @@ func TestOutageBesideClient(t *testing.T) {
 }
 
 func TestReportShowsStartingHost(t *testing.T) {
-	for _, end := range []string{"error", "fatal", "return", "uncanceled", "recovery"} {
+	for _, end := range shortrun.Rows(4, []string{"error", "fatal", "return", "uncanceled", "recovery"}) {
 		t.Run(end, func(t *testing.T) {
 			report := checkReport(t, "\n  n0 is still starting: *no seed has answered", func(s *gossiptest.Sim) {
 				ctx := s.Context()
