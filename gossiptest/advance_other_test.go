@@ -56,6 +56,9 @@ func TestAdvanceMovesAnyManualClock(t *testing.T) {
 		"wrapped Mock": func() clock.Clock { return clock.Wrap(bclock.NewMock()) },
 		"wrapper":      func() clock.Clock { return &gossipfake.Clock{Base: newForeignClock()} },
 	} {
+		if testing.Short() && name != "foreign" {
+			continue
+		}
 		run := func(t *testing.T) {
 			clk := newClock()
 			net := gossiptest.NewNetwork(clk, nil)

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -113,7 +114,7 @@ func TestStartNodeAgain(t *testing.T) {
 			<-n.Done()
 		},
 	} {
-		for _, manual := range []bool{false, true} {
+		for _, manual := range shortrun.Rows(2, []bool{false, true}) {
 			t.Run(fmt.Sprintf("%s/manual=%v", name, manual), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					network := gossiptest.NewNetwork(nil, nil)

@@ -128,7 +128,7 @@ func TestDialOnlyNodesCanBeCalled(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			network := gossiptest.NewNetwork(clk, nil)
 			var nodes []testNode
-			for _, dialOnly := range []bool{false, true, true, false, true} {
+			for _, dialOnly := range []bool{false, true, true, false, true}[:shortrun.Size(5, 3)] {
 				nodes = grow(t, start, network, func(c *gossip.Config) { c.DialOnly = dialOnly }, nodes)
 			}
 		})

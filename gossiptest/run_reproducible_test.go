@@ -130,6 +130,7 @@ func TestConcurrentWritesPassTheCheck(t *testing.T) {
 // durations. The Go scheduler decides which is first, and that must not make two runs differ. The goroutines exchange their
 // durations in the second run, which has the same effect.
 func TestConcurrentWaitsPassTheCheck(t *testing.T) {
+	t.Setenv("GOSSIPTEST_CHECK", "")
 	first, second := time.Second, 2*time.Second
 	RunSeeds(t, 1, func(s *Sim) {
 		first, second = second, first

@@ -110,6 +110,7 @@ func TestStoppedProcessIsNoHang(t *testing.T) {
 
 // TestHangInSystemCallEndsProcess checks that a system call that never returns is reported although it uses no CPU time.
 func TestHangInSystemCallEndsProcess(t *testing.T) {
+	shortrun.Skip(t, "waits for a hang in a child process")
 	if os.Getenv(hangs) != "" {
 		var pipe [2]int
 		if err := syscall.Pipe(pipe[:]); err != nil {

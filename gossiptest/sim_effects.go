@@ -91,7 +91,7 @@ func (s *Sim) effects(strikes []simhost.Strike, used []simhost.Usage) (list []ef
 	return list
 }
 
-// maxMisses is the number of faults whose lack of effect a failure explains.
+// maxMisses is the number of faults for which a failure explains why they had no effect.
 const maxMisses = 5
 
 // effectOfFaults returns whether any of the scheduled faults may have had an effect. s.mu must be held.

@@ -186,7 +186,7 @@ func TestTransportFaultsQuoteTheirRules(t *testing.T) {
 	withHeader := func(b *baseTransport) brokenTransport {
 		return brokenTransport{baseTransport: b, link: func(l transport.Link) transport.Link { return headerLink{l} }}
 	}
-	for _, tt := range shortrun.Rows(4, []struct {
+	for _, tt := range shortrun.Rows(12, []struct {
 		how, only string // only names the case to run, instead of the suite from its start
 		wrap      breakTransport
 		rule      string

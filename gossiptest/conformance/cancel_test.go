@@ -105,7 +105,7 @@ func TestCanceledCallsEndWithTheirCase(t *testing.T) {
 }
 
 func TestAdviceOnCallThatOutlastsItsContext(t *testing.T) {
-	for _, tt := range shortrun.Rows(2, []struct {
+	for _, tt := range shortrun.Rows(3, []struct {
 		how        string
 		lingering  lingering
 		wantAdvice bool

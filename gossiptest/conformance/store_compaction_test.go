@@ -193,7 +193,7 @@ func TestCrashDuringCompaction(t *testing.T) {
 		t.Skip("the suite sees temporary files only on Linux")
 	}
 	const lost = "after a crash during compaction that left"
-	for i, tt := range shortrun.Rows(7, []struct {
+	for i, tt := range shortrun.Rows(14, []struct {
 		design journalDesign
 		want   string // a part of the error, or of the list of what was not checked
 	}{

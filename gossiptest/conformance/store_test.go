@@ -18,13 +18,13 @@ import (
 )
 
 func TestCorrectStorePasses(t *testing.T) {
-	shortrun.Skip(t, "TestCorrectStorePassesInBubble runs the same cases")
 	h := baseStores(nil)
 	h.Soak = -1 // TestCorrectStorePassesInBubble runs the long cases
 	conformance.TestStore(t, h)
 }
 
 func TestCorrectStorePassesInBubble(t *testing.T) {
+	shortrun.Skip(t, "TestCorrectStorePasses runs the same cases in real time")
 	h := baseStores(nil)
 	for _, c := range conformance.StoreCases(h) {
 		t.Run(c.Name, func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestStoreWithoutTest(t *testing.T) {
 
 // TestMemory checks the store of package storage.
 func TestMemory(t *testing.T) {
-	shortrun.Skip(t, "TestCorrectStorePassesInBubble runs the same cases on another store")
+	shortrun.Skip(t, "TestCorrectStorePasses runs the same cases on another store")
 	conformance.TestStore(t, conformance.StoreHarness{
 		Open: func(t *testing.T, dir string) storage.Store { return new(storage.Memory) },
 		Soak: time.Millisecond, // nothing in this store depends on time

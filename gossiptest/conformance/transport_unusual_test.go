@@ -47,7 +47,7 @@ func (l namedLink) Names() []string { return l.names() }
 
 // TestUnusualTransportsPass runs transports that keep the contract but do not behave like TCP.
 func TestUnusualTransportsPass(t *testing.T) {
-	for _, tt := range shortrun.Rows(4, []struct {
+	for _, tt := range shortrun.Rows(9, []struct {
 		name, how string
 		transport breakTransport
 	}{

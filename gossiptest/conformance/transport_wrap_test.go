@@ -57,6 +57,7 @@ func wrapAll(h conformance.TransportHarness, prepare func(*gossiptest.Weather)) 
 func passAll(*gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{} }
 
 func TestWrapKeepsTheContract(t *testing.T) {
+	shortrun.Skip(t, "runs the whole suite five times")
 	delayed := memnetHarness()
 	delayed.MaxFrame = 0 // Wrap detects an oversized delayed frame only after Send has returned
 	for _, c := range []struct {
@@ -74,15 +75,12 @@ func TestWrapKeepsTheContract(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if testing.Short() && c.name != "loss" {
-				t.Skip("with -short, only the harshest conditions are tested")
-			}
 			h := wrapAll(c.harness, c.prepare)
 			h.Timeout = 24 * time.Hour
 			if c.name != "loss" {
 				h.Soak = -1 // the long cases run under the harshest conditions only
 			}
-			for _, tc := range shortrun.Rows(9, conformance.TransportCases(h)) {
+			for _, tc := range conformance.TransportCases(h) {
 				t.Run(tc.Name, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						if err := tc.Run(t, h); err != nil {
