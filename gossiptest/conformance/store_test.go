@@ -65,7 +65,6 @@ func TestStoreWithoutTest(t *testing.T) {
 
 // TestMemory checks the store of package storage.
 func TestMemory(t *testing.T) {
-	shortrun.Skip(t, "TestCorrectStorePasses runs the same cases on another store")
 	conformance.TestStore(t, conformance.StoreHarness{
 		Open: func(t *testing.T, dir string) storage.Store { return new(storage.Memory) },
 		Soak: time.Millisecond, // nothing in this store depends on time
