@@ -230,7 +230,9 @@ var operations = []func(r request) []any{
 		r.page.ServeHTTP(page, httptest.NewRequestWithContext(r.ctx, "GET", "/", nil))
 		bootstrap := httptest.NewRequest("POST", "http://localhost/?bootstrap", nil)
 		grapevine.OperatorHandler(r.Node).ServeHTTP(ready, bootstrap)
-		return all(page.Code, ready.Code)
+		probe := httptest.NewRecorder()
+		grapevine.ReadyHandler(r.Node).ServeHTTP(probe, httptest.NewRequest("GET", "/", nil))
+		return all(page.Code, ready.Code, probe.Code)
 	},
 }
 
