@@ -169,6 +169,8 @@ type Config struct {
 	// it runs on the first host. Clusters of clients do not count; see gossiptest.NewCluster. If all hosts are down later,
 	// each of them waits for the first three when it restarts. Hosts that a fault has crashed recover automatically.
 	// Cluster.Start waits for its host, so give each such call its own Sim.At, or call Bootstrap on one node.
+	//
+	// On a host of a gossiptest.Deployment, the node uses its Seeds as in production, and Start never calls Bootstrap.
 	Host Host
 
 	// Configure changes advanced settings, such as limits and timers. By default those settings have the defaults

@@ -45,6 +45,9 @@ func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err erro
 		cfg = c.Host.Config()
 		n.isFirst = isFirstHost(c.Host, cfg.Clock)
 		n.machine = simhook.MachineOf(cfg.Clock, cfg.Transport)
+		if simhook.DNSOf(n.machine) != nil {
+			cfg.Resolvers, n.simulated, n.isFirst = resolvers, false, false
+		}
 		if c.Dir == "" && len(c.Persist) == 0 {
 			cfg.Store = nil
 		}

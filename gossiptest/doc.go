@@ -14,6 +14,8 @@
 // [Sim.Do] names the test's operations so that a failure can list them, and a [History] also records their
 // results for a linearizability checker.
 //
+// A [Deployment] starts processes at IP addresses and DNS names of your choice, to test a service with its own seeds.
+//
 // # Nodes in an ordinary test
 //
 // [StartNode] starts a grapevine.Node on an in-memory network, waits until it and the other nodes there can call

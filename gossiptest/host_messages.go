@@ -5,8 +5,6 @@ import (
 	"context"
 	"iter"
 	"net/netip"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -190,7 +188,7 @@ func (h *Host) acceptMessages() {
 // frames go to Receive.
 func (h *Host) receiveFrom(l transport.Link) {
 	defer l.Close()
-	from, _ := strconv.Atoi(strings.TrimPrefix(l.Peer().Addr.String(), "n"))
+	from := l.(interface{ PeerHost() int }).PeerHost()
 	for {
 		frame, err := l.Recv()
 		if err != nil {

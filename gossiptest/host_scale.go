@@ -20,6 +20,17 @@ import (
 //
 // The faults of [Sim.Chaos] cover the host, even if Chaos was called earlier.
 func (c *Cluster[A]) Add() int {
+	i := c.grow(func(sl *slot[A]) { sl.isAdding.Store(true) })
+	defer c.slot(i).isAdding.Store(false)
+	c.start(i)
+	for c.willStart(i) {
+		c.sim.world.Watch(checkInterval)
+	}
+	return i
+}
+
+// grow adds a host that is down, and returns its index in the cluster. It calls prepare with Sim.mu held.
+func (c *Cluster[A]) grow(prepare func(*slot[A])) int {
 	s := c.sim
 	var sibling *simhost.Host
 	if c.Len() > 0 {
@@ -28,15 +39,9 @@ func (c *Cluster[A]) Add() int {
 	host := s.world.Grow(1, sibling)
 	s.mu.Lock()
 	i := c.enlist(host)
-	sl := c.slot(i)
-	sl.isAdding.Store(true)
+	prepare(c.slot(i))
 	s.mu.Unlock()
-	defer sl.isAdding.Store(false)
 	s.extendChaos(c.number, host)
-	c.start(i)
-	for c.willStart(i) {
-		s.world.Watch(checkInterval)
-	}
 	return i
 }
 

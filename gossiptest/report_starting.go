@@ -32,6 +32,8 @@ func (s *Sim) noteStarting() {
 		lines = append(lines[:shown], fmt.Sprintf("  and %d more hosts\n", more))
 	}
 
+	lines = append(lines, s.describeMachines())
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.starting = strings.Join(lines, "")

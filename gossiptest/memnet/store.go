@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -25,6 +26,9 @@ func (ep *endpoint) NoteStart() {}
 
 // NoteStop implements simhook.Machine. It does nothing, because a Network cannot tell whether a node will return.
 func (ep *endpoint) NoteStop(func() bool) {}
+
+// DNS implements simhook.Machine. It returns nil.
+func (ep *endpoint) DNS() lookup.DNS { return nil }
 
 // An attachedStore refuses writes once its endpoint has crashed. Reads have no effect that outlasts the node.
 type attachedStore struct {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -88,6 +89,18 @@ type Machine interface {
 	// NoteStop is called when that node has ended its handover. It takes no lock. Before it returns, it may call hasLastCopies, which reports
 	// whether the node has writes that no other node has confirmed. Even if they are persisted, they are lost unless the machine returns.
 	NoteStop(hasLastCopies func() bool)
+
+	// DNS returns nil unless the machine belongs to a gossiptest.Deployment. Such a machine has a TCP address, and its nodes use
+	// their own seeds, whose names they look up in the result.
+	DNS() lookup.DNS
+}
+
+// DNSOf returns the result of m.DNS, or nil if m is nil.
+func DNSOf(m Machine) lookup.DNS {
+	if m == nil {
+		return nil
+	}
+	return m.DNS()
 }
 
 // MachineOf returns the Machine that c or else t belongs to, or nil. Either may be nil. It calls their Unwrap methods.

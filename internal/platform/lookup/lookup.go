@@ -33,6 +33,9 @@ const headStart = 250 * time.Millisecond
 // for both, but some DNS servers never respond to AAAA queries. If the lookup is slow, IPs therefore also queries
 // each record type separately.
 func IPs(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error) {
+	if dns := dnsOf(ctx); dns != nil {
+		return dns(ctx, ASCII(host))
+	}
 	lookup := func(r *net.Resolver, network string) func(context.Context) ([]netip.Addr, error) {
 		return func(ctx context.Context) (ips []netip.Addr, err error) {
 			if network != "ip" {
@@ -61,6 +64,9 @@ func IPs(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error
 
 // SRV looks up the SRV records of name using r. It ignores malformed records if there are also valid ones.
 func SRV(ctx context.Context, r *net.Resolver, name string) ([]*net.SRV, error) {
+	if dnsOf(ctx) != nil {
+		return nil, &net.DNSError{Err: "the simulated DNS has no SRV records", Name: name, IsNotFound: true}
+	}
 	lookup := func(r *net.Resolver) func(context.Context) ([]*net.SRV, error) {
 		return func(ctx context.Context) ([]*net.SRV, error) {
 			_, targets, err := r.LookupSRV(ctx, "", "", ASCII(name))

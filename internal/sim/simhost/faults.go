@@ -65,7 +65,7 @@ func (w *World) applyKind(k fault.Kind, hasEnded bool) {
 	case k == fault.StoreLost:
 		w.updateSynced()
 	case k == fault.ResolverStale && !w.faults.Has(k, -1):
-		w.stale = nil
+		w.stale, w.directory.staleNames = nil, nil
 	case k == fault.ResolverStale && len(w.stale) == 0 && !hasEnded:
 		w.stale = slices.Clone(w.opts.Seeds())
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // Host is a simulated machine. The World wakes its goroutines one at a time.
@@ -27,6 +28,9 @@ type Host struct {
 	runs  []*Run // processes whose function has not returned yet, including crashed ones
 
 	attached atomic.Pointer[attachedStores] // nil until a node has a store other than that of the host
+
+	tcp        transport.Addr // see Deploy; it is set before the first run, and read without a lock
+	rejections int            // the calls of Reject that have not ended
 
 	used    Usage
 	hasNode atomic.Bool   // Usage.Node, which is set without a lock
@@ -70,6 +74,8 @@ type Run struct {
 	endedAt    time.Duration
 	hasStarted bool           // see AwaitStart
 	onStart    func()         // wakes the caller of AwaitStart; may be nil
+	hasBooted  bool           // see NoteBooted
+	onBoot     []func()       // wake the callers of AwaitBoot
 	onKill     []func()       // see Clock.OnKill
 	joins      []func()       // callbacks that wake callers of Join when the function has returned
 	timers     []*timer       // armed timers
@@ -290,6 +296,7 @@ func (r *Run) kill() {
 	r.killedNode = r.runningNodes.Load() > 0
 	r.startCheck.Store(nil) // lets the node be garbage-collected
 	r.signalStart()
+	r.signalBoot()
 	r.Clock().Record(&simhook.Record{Kind: simhook.ProcessExited})
 	if r.host.run == r {
 		r.host.run = nil

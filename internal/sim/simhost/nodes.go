@@ -19,6 +19,8 @@ type group struct {
 
 	serves atomic.Bool // whether any host has begun to serve; see Run.NoteServing
 
+	isDeployed atomic.Bool // whether its hosts are deployed, and so are the seeds of no other group
+
 	isAwaited bool // whether Options.Awaited lists the group
 
 	// farthest is the highest index that any host has dialed, or math.MaxInt after a dial of an unknown address or, in a
@@ -27,7 +29,7 @@ type group struct {
 }
 
 // counts reports whether nodes use the hosts of g as seeds, and leave it to g to bootstrap the cluster.
-func (g *group) counts() bool { return g.isAwaited || g.hasNodes.Load() }
+func (g *group) counts() bool { return !g.isDeployed.Load() && (g.isAwaited || g.hasNodes.Load()) }
 
 // noteNode records that a host of g runs a node.
 func (w *World) noteNode(g *group) {

@@ -31,7 +31,10 @@ func (s *Stream) strict() bool { return s.target.Strict || s.c.run.w.strictTCP }
 // refuses implements simnet.Options.Refuses.
 func (w *World) refuses(host int, dial uint64, to int) bool {
 	t := w.hosts[host].run.endpoint.dials[dial].target
-	return t != nil && (t.Strict || w.strictTCP) && w.hosts[to].run.endpoint.listenerFor(t) == nil
+	if t == nil {
+		return w.refusesLink(w.hosts[host], w.hosts[to])
+	}
+	return (t.Strict || w.strictTCP) && w.hosts[to].run.endpoint.listenerFor(t) == nil
 }
 
 // Each random decision of a stream has its own salt.

@@ -23,7 +23,7 @@ func Addr(host int) transport.Addr { return transport.MakeAddr(Network, Name(hos
 func (w *World) hostAt(a transport.Addr) (int, bool) {
 	text := a.String()
 	if a.Network() != Network || len(text) < 2 {
-		return 0, false
+		return w.deployedAt(a)
 	}
 	i, err := strconv.Atoi(text[1:])
 	if err != nil || i < 0 || i >= len(w.hosts) || a != Addr(i) {
@@ -63,12 +63,16 @@ var _ transport.FrameLimiter = Transport{}
 // Transport returns the transport of the run.
 func (r *Run) Transport() Transport { return Transport{r} }
 
-func (t Transport) Addr() transport.Addr { return Addr(t.r.host.id) }
+func (t Transport) Addr() transport.Addr { return t.r.host.Addr() }
 
 func (t Transport) MaxFrame() int { return t.r.w.opts.MaxFrame }
 
 func (t Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	l, err := t.dial(ctx, to, nil)
+	var l *conn
+	target, err := t.r.resolveTarget(ctx, to)
+	if err == nil {
+		l, err = t.dial(ctx, target, nil)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("dial %s from %s: %w", to, t.Addr(), err)
 	}
@@ -88,6 +92,8 @@ func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) 
 		case r.endpoint.closed && target == nil:
 			k.err = transport.ErrClosed
 			return true
+		case !ok && target == nil && r.dialNobody(k, to):
+			return false
 		case !ok:
 			k.err = fmt.Errorf("%w: no such address", errFailed)
 			if target != nil {
@@ -183,7 +189,7 @@ type conn struct {
 	run     *Run
 	id      simnet.ID
 	link    int // number of the link, which both ends share
-	peer    transport.Addr
+	peer    *Host
 	inbox   [][]byte
 	recv    *call
 	send    *call
@@ -199,12 +205,15 @@ var _ transport.Link = (*conn)(nil)
 // newConn creates the run's end of a new link. The caller must hold World.mu.
 func (r *Run) newConn(id simnet.ID) *conn {
 	way, _ := r.w.net.Direction(r.host.id, id)
-	c := &conn{run: r, id: id, link: way.Link, peer: Addr(way.To)}
+	c := &conn{run: r, id: id, link: way.Link, peer: r.w.hosts[way.To]}
 	r.endpoint.conns[id] = c
 	return c
 }
 
-func (c *conn) Peer() transport.Peer { return transport.Peer{Addr: c.peer} }
+func (c *conn) Peer() transport.Peer { return transport.Peer{Addr: c.peer.Addr()} }
+
+// PeerHost returns the index of the host at the other end.
+func (c *conn) PeerHost() int { return c.peer.id }
 
 // Number returns the number of the link, which both ends share.
 func (c *conn) Number() int { return c.link }
@@ -225,7 +234,7 @@ func (c *conn) Send(frame []byte) error {
 			k.err = c.endError()
 			return true
 		case c.send != nil:
-			w.failRace(r, "Send", "link with "+c.peer.String())
+			w.failRace(r, "Send", "link with "+c.peer.Addr().String())
 			return true
 		}
 		c.send = k
@@ -243,7 +252,7 @@ func (c *conn) Recv() ([]byte, error) {
 	err := r.await("recv", uint64(c.id), func(k *call) bool {
 		if len(c.inbox) == 0 && !c.closed && !c.ended {
 			if c.recv != nil {
-				w.failRace(r, "Recv", "link with "+c.peer.String())
+				w.failRace(r, "Recv", "link with "+c.peer.Addr().String())
 			}
 			c.recv = k
 			return false
@@ -321,5 +330,5 @@ func (c *conn) endError() error {
 }
 
 func (c *conn) wrap(what string, err error) error {
-	return fmt.Errorf("%s %s at %s: %w", what, c.peer, Addr(c.run.host.id), err)
+	return fmt.Errorf("%s %s at %s: %w", what, c.peer.Addr(), c.run.host.Addr(), err)
 }

@@ -121,6 +121,8 @@ type World struct {
 	orphans  orphans
 	err      error
 
+	directory directory
+
 	lastGroup  *group        // the group that was formed last, or nil
 	previewEnd time.Duration // the time at which a preview stops waiting for nodes
 

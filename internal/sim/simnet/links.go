@@ -162,6 +162,18 @@ func (n *Net) Dial(host int, dialID uint64, target int) {
 	n.task(n.now+n.dialTime(h.id, v.link), evDialed, h, 0, uint64(v.nth), v)
 }
 
+// DialNobody is like Dial for an address that no host has. The dial is refused almost immediately, or else times out.
+func (n *Net) DialNobody(host int, dialID uint64, isRefused bool) {
+	h := &n.hosts[host]
+	v := n.newDial(h, dialID, noHost)
+	v.refused = isRefused
+	wait := int64(n.opts.DialTimeout)
+	if isRefused {
+		wait = int64(2 * loopbackLatency)
+	}
+	n.task(n.now+wait, evDialFailed, h, 0, uint64(v.nth), v)
+}
+
 // newDial counts a dial of h, and returns the payload of its events.
 func (n *Net) newDial(h *host, dialID uint64, target int) payload {
 	h.dials++
