@@ -11,6 +11,7 @@
 //
 // Each [Host] gives the application a network, a clock and storage. [Host.Config] configures a gossip node.
 // [Host.Listen], [Host.Send] and [Host.Call] support other protocols, including unmodified HTTP, gRPC and TLS.
+// A [Broker] carries the messages of nodes that use package msgtransport.
 // [Sim.Do] names the test's operations so that a failure can list them, and a [History] also records their
 // results for a linearizability checker.
 //

@@ -65,8 +65,8 @@ var forbidden = []struct {
 		why: "msgtransport builds only on streamtransport, the standard library, and the text decoder of package transport",
 	},
 	{
-		from: `.*`, exceptFrom: users, to: `\./transport/msgtransport`,
-		why: "only programs that use a broker link msgtransport",
+		from: `.*`, exceptFrom: kit + `|` + users, to: `\./transport/msgtransport`,
+		why: "only tests and programs that use a broker link msgtransport",
 	},
 	{
 		from: `.*`, exceptFrom: kit + `|` + users, to: kit + `|testing|net/http/httptest`,

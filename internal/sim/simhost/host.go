@@ -71,6 +71,7 @@ type Run struct {
 	hasStarted bool           // see AwaitStart
 	onStart    func()         // wakes the caller of AwaitStart; may be nil
 	onKill     []func()       // see Clock.OnKill
+	onExit     []func()       // see Broker.OnExit
 	joins      []func()       // callbacks that wake callers of Join when the function has returned
 	timers     []*timer       // armed timers
 	starting   []*func()      // goroutines that have not started yet
@@ -318,6 +319,10 @@ func (r *Run) kill() {
 		go p.f() // the command has no effect now, but its caller may be waiting for a reply
 	}
 	r.posts = nil
+	for _, f := range r.onExit {
+		f()
+	}
+	r.onExit = nil
 	r.stop()
 }
 

@@ -8,10 +8,23 @@ import "time"
 //
 // Datagrams are subject to SetBandwidth and SetMTU, but not to the rates of hosts and links.
 func (n *Net) SendDatagram(from, to int, frame []byte, late time.Duration, lost bool, deliver func()) {
+	n.sendDatagram(from, to, frame, late, lost, false, deliver)
+}
+
+// SendInOrder is like [Net.SendDatagram], but the datagram arrives after those that earlier calls have sent between the same
+// hosts, unless [Disorder] or a pause of the receiver changes the order.
+func (n *Net) SendInOrder(from, to int, frame []byte, late time.Duration, lost bool, deliver func()) {
+	n.sendDatagram(from, to, frame, late, lost, true, deliver)
+}
+
+// Passes reports whether the network would carry a datagram from one host to another, whether or not they are up.
+func (n *Net) Passes(from, to int) bool { return n.reaches(&n.hosts[from], &n.hosts[to]) }
+
+func (n *Net) sendDatagram(from, to int, frame []byte, late time.Duration, lost, isOrdered bool, deliver func()) {
 	a, b := &n.hosts[from], &n.hosts[to]
 	p := pathOf(a.id, b.id, 0, 0) // the dials of links are numbered from 1
 	if n.datagrams == nil {
-		n.datagrams = make(map[uint64]uint32)
+		n.datagrams, n.lastInOrder = make(map[uint64]uint32), make(map[uint64]int64)
 	}
 	n.datagrams[p.pair]++
 	k := n.datagrams[p.pair]
@@ -41,6 +54,10 @@ func (n *Net) SendDatagram(from, to int, frame []byte, late time.Duration, lost 
 	}
 	mean := n.distance(a.id, b.id)
 	at := leftAt + n.slowed(int64(late)+n.latency(mean, p, k), a.id, b.id)
+	if isOrdered {
+		at = max(at, n.lastInOrder[p.pair]+1) // the events of one instant may be shuffled
+		n.lastInOrder[p.pair] = at
+	}
 	arrive := payload{call: func() {
 		if n.reaches(&n.hosts[from], &n.hosts[to]) {
 			deliver()

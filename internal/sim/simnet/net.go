@@ -127,9 +127,10 @@ type Net struct {
 	cuts      int               // number of active one-way cuts
 	shaper    shaper
 
-	datagrams  map[uint64]uint32 // number of datagrams sent, for each ordered pair of hosts
-	retransmit bool              // RetransmitStreams was called
-	refused    bool              // the result of Refused
+	datagrams   map[uint64]uint32 // number of datagrams sent, for each ordered pair of hosts
+	lastInOrder map[uint64]int64  // latest arrival time of a datagram from SendInOrder, for each ordered pair of hosts
+	retransmit  bool              // RetransmitStreams was called
+	refused     bool              // the result of Refused
 
 	waited  int64 // nanoseconds that the current event spent waiting for its host's processor
 	counts  Counts
