@@ -2,9 +2,11 @@ package msgtransport
 
 import (
 	"context"
+	cryptorand "crypto/rand"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"net"
@@ -41,7 +43,8 @@ type endpoint struct {
 	maintainer sync.WaitGroup
 
 	mu         sync.Mutex // guards the fields below, and all sessions, conns and paths
-	serial     uint64     // the last one that was given to an end
+	random     *rand.Rand
+	serial     uint64 // the last one that was given to an end
 	conns      map[uint64]*conn
 	paths      map[string]*path
 	halfOpen   []*conn // oldest first
@@ -62,11 +65,16 @@ type endpoint struct {
 }
 
 func newEndpoint(addr transport.Addr, b Broker) *endpoint {
+	// A test can seed crypto/rand, as gossiptest.Run does, but not the global source of math/rand/v2.
+	var seed [32]byte
+	cryptorand.Read(seed[:])
+	random := rand.New(rand.NewChaCha8(seed))
 	e := &endpoint{
 		addr:    addr,
 		name:    []byte(addr.String()),
 		broker:  b,
-		run:     1 + rand.Uint64N(math.MaxUint64),
+		run:     1 + random.Uint64N(math.MaxUint64),
+		random:  random,
 		epoch:   time.Now(),
 		backlog: make(chan *conn, maxBacklog),
 		notices: make(chan *plugin.Notice, maxNotices),
@@ -115,7 +123,7 @@ func (e *endpoint) Close() error {
 	if e.lobby != nil {
 		e.lobby.timer.Stop()
 	}
-	for _, c := range e.conns {
+	for _, c := range e.sortedConns() {
 		for s.isUp && c.stream.out.canSend() {
 			s.push(c.send(now))
 		}
@@ -276,6 +284,14 @@ func (e *endpoint) establish(c *conn, before phase, remote end, now instant) {
 		e.halfOpen = without(e.halfOpen, c)
 		e.backlog <- c // does not block, because only the holder of e.mu sends, and has checked the length
 	}
+}
+
+// sortedConns returns the conns in the order of their creation, so that the order of their messages does not depend on that of a map.
+func (e *endpoint) sortedConns() (conns []*conn) {
+	for _, serial := range slices.Sorted(maps.Keys(e.conns)) {
+		conns = append(conns, e.conns[serial])
+	}
+	return conns
 }
 
 func (e *endpoint) newEnd() end {

@@ -1,7 +1,6 @@
 package msgtransport
 
 import (
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -192,7 +191,7 @@ func (l *lobby) pick(now instant, isWanted func(name string) bool) (picked sight
 			continue
 		}
 		n++
-		if rand.N(n) == 0 {
+		if l.e.random.N(n) == 0 {
 			picked = s
 		}
 	}

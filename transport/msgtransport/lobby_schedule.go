@@ -1,9 +1,6 @@
 package msgtransport
 
-import (
-	"math/rand/v2"
-	"time"
-)
+import "time"
 
 // This file decides when a node sends beacons and calls, and when it begins to listen.
 const (
@@ -64,13 +61,13 @@ func (l *lobby) update(now instant) {
 
 func (l *lobby) beaconPause() time.Duration {
 	if l.isAlone {
-		return jitter(2 * beaconInterval)
+		return l.jitter(2 * beaconInterval)
 	}
-	return jitter(beaconInterval)
+	return l.jitter(beaconInterval)
 }
 
 // jitter returns a random duration within a quarter of d.
-func jitter(d time.Duration) time.Duration { return d*3/4 + rand.N(d/2) }
+func (l *lobby) jitter(d time.Duration) time.Duration { return d*3/4 + l.e.random.N(d/2) }
 
 // survey begins a survey, which replaces any that is under way.
 func (l *lobby) survey(now instant) {
@@ -102,7 +99,7 @@ func (l *lobby) call(now instant) {
 		return
 	}
 
-	if l.unanswered >= listenAfter || l.unanswered == listenAfter-1 && rand.N(earlyOdds) == 0 {
+	if l.unanswered >= listenAfter || l.unanswered == listenAfter-1 && l.e.random.N(earlyOdds) == 0 {
 		l.listen(now)
 	}
 	l.announce(true)
@@ -114,7 +111,7 @@ func (l *lobby) call(now instant) {
 	}
 	l.unanswered++
 	l.callsLeft--
-	l.callAt, l.pause = now+jitter(l.pause), l.pause*3/2
+	l.callAt, l.pause = now+l.jitter(l.pause), l.pause*3/2
 }
 
 // checkRecent checks a recent node for the searches. If it knows only nodes to avoid, their answer shows that it is not alone.
@@ -132,7 +129,7 @@ func (l *lobby) checkRecent(now instant) {
 // start would otherwise have to wait for a beacon.
 func (l *lobby) linkClosed(age time.Duration, now instant) {
 	if age >= lastingLink && l.listener == nil && !l.node.IsHidden {
-		l.surveyAt = min(l.surveyAt, max(now, l.surveyedAt+surveyInterval)+surveyDelay/4+rand.N(surveyDelay*3/4))
+		l.surveyAt = min(l.surveyAt, max(now, l.surveyedAt+surveyInterval)+surveyDelay/4+l.e.random.N(surveyDelay*3/4))
 		l.update(now)
 	}
 }

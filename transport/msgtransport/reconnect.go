@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
@@ -152,8 +151,11 @@ func (r *reconnector) replace(s *session, err error) *session {
 		}
 
 		r.pause = backoff.New(firstPause, longestPause).After(r.pause)
+		e.mu.Lock()
+		pause := r.pause/2 + e.random.N(r.pause/2)
+		e.mu.Unlock()
 		select {
-		case <-time.After(attemptAt + r.pause/2 + rand.N(r.pause/2) - e.now()):
+		case <-time.After(attemptAt + pause - e.now()):
 		case <-e.ctx.Done():
 		}
 		attemptAt = e.now()
@@ -261,7 +263,7 @@ func (e *endpoint) resume(s *session) {
 		e.notify(notice(recoveryText, nil))
 	}
 	now := e.now()
-	for _, c := range e.conns {
+	for _, c := range e.sortedConns() {
 		c.stream.retry(now) // the previous connection has lost its last messages
 		c.update(now)
 	}
