@@ -77,6 +77,7 @@ type Run struct {
 	hasBooted  bool           // see NoteBooted
 	onBoot     []func()       // wake the callers of AwaitBoot
 	onKill     []func()       // see Clock.OnKill
+	onExit     []func()       // see Broker.OnExit
 	joins      []func()       // callbacks that wake callers of Join when the function has returned
 	timers     []*timer       // armed timers
 	starting   []*func()      // goroutines that have not started yet
@@ -325,6 +326,10 @@ func (r *Run) kill() {
 		go p.f() // the command has no effect now, but its caller may be waiting for a reply
 	}
 	r.posts = nil
+	for _, f := range r.onExit {
+		f()
+	}
+	r.onExit = nil
 	r.stop()
 }
 
