@@ -3,70 +3,73 @@ package defaultstest
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
-// inWorld runs a script, and reports the promises that it has broken.
-func inWorld(t *testing.T, hasHosts bool, script func(w *world)) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(time.Millisecond, hasHosts)
+// inWorld runs a script as a subtest, and then checks the promises of the search.
+func inWorld(t *testing.T, name string, script func(w *world)) {
+	t.Helper()
+	scenario(t, name, func(s *gossiptest.Sim) {
+		w := &world{site: newSite(s, time.Millisecond)}
 		script(w)
-		w.judge(newRand(1), true)
-		if len(w.failures) > 0 {
-			t.Error(w.report())
-		}
+		w.judge(s.Rand(), true)
 	})
 }
 
 // run starts a process that must become ready.
-func (w *world) run(address string, seeds ...string) *process {
-	p := w.start(address, seeds)
+func (w *world) run(machine string, seeds ...string) *process {
+	w.Helper()
+	p := w.start(machine, seeds)
 	if !w.await(p) {
-		panic(w.report())
+		w.Fatalf("%s is not ready", machine)
 	}
 	return p
 }
 
 // Each new node names the one before it, and only the first of them can tell that the holder of the data is out of reach.
 func TestChainOfNewNodesWaitsForTheFirstSeed(t *testing.T) {
-	for _, size := range []int{2, 12} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			inWorld(t, true, func(w *world) {
-				w.write(w.run("n0"), false)
-				time.Sleep(time.Second)
-				w.cut(time.Minute, "n0")
-				for i := range size {
-					w.start(fmt.Sprint("n", i+1), []string{fmt.Sprint("n", i)})
-				}
-				time.Sleep(50 * time.Second)
-				if got := len(w.running()) - 1; got > 0 {
-					t.Errorf("%d of the new nodes are ready without the entry", got)
-				}
-			})
+	for _, size := range sample(1, 2, 12) {
+		inWorld(t, fmt.Sprint(size), func(w *world) {
+			w.write(w.run("n0"), false)
+			w.RunFor(time.Second)
+			w.cut(time.Minute, "n0")
+			for i := range size {
+				w.start(fmt.Sprint("n", i+1), []string{fmt.Sprint("n", i)})
+			}
+			w.RunFor(50 * time.Second)
+			if got := len(w.running()) - 1; got > 0 {
+				w.Errorf("%d of the new nodes are ready without the entry", got)
+			}
 		})
 	}
 }
 
 // Two nodes stop together some seconds into a partition. For some delays, they take the third for failed during their handover.
 func TestMemberThatFailsDuringTheHandoverIsReported(t *testing.T) {
-	for delay := 4 * time.Second; delay < 12*time.Second; delay += 250 * time.Millisecond {
-		inWorld(t, true, func(w *world) {
+	step := 250 * time.Millisecond
+	if testing.Short() {
+		step = time.Second
+	}
+	for delay := 4 * time.Second; delay < 12*time.Second; delay += step {
+		inWorld(t, fmt.Sprint("after ", delay), func(w *world) {
 			a := w.run("a")
 			b := w.run("b", "a")
 			w.run("c", "a")
 			w.cut(20*time.Second, "c")
 			w.write(a, false)
-			time.Sleep(delay)
-			w.tasks.Go(func() { w.stop(b, byClose) })
-			w.stop(a, byClose)
+			w.RunFor(delay)
+			nodetest.Together(w.Sim, []*process{a, b}, func(p *process) { w.stop(p, byClose) })
 		})
 	}
 }
 
 // The restarted first node hears of c only from b, and so never learns that c has left too.
 func TestLastNodeIsQuietIfItHasMissedADeparture(t *testing.T) {
-	inWorld(t, false, func(w *world) {
+	inWorld(t, "on loopback", func(w *world) {
+		w.isLoopback = true
 		a := w.run("a")
 		b := w.run("b", "a")
 		w.write(b, false)
@@ -77,25 +80,22 @@ func TestLastNodeIsQuietIfItHasMissedADeparture(t *testing.T) {
 		for _, p := range []*process{b, c, a} {
 			w.stop(p, byClose)
 			if p.closeErr != nil {
-				t.Errorf("Close of %s: %v\n%s", p.address, p.closeErr, w.report())
+				w.Errorf("Close of %s: %v", p.machine, p.closeErr)
 			}
 		}
 	})
 }
 
 func TestNewClusterIsReadySoonAfterItsLastSeed(t *testing.T) {
-	inWorld(t, true, func(w *world) {
-		var seeds []string
-		for i := range 12 {
-			seeds = append(seeds, fmt.Sprint("n", i))
+	inWorld(t, "12 nodes", func(w *world) {
+		seeds := numbered(12)
+		for _, machine := range seeds {
+			w.RunFor(300 * time.Millisecond)
+			w.start(machine, seeds)
 		}
-		for _, address := range seeds {
-			time.Sleep(300 * time.Millisecond)
-			w.start(address, seeds)
-		}
-		time.Sleep(4 * time.Second)
+		w.RunFor(4 * time.Second)
 		if got := len(w.running()); got != len(seeds) {
-			t.Errorf("%d of %d nodes are ready", got, len(seeds))
+			w.Errorf("%d of %d nodes are ready", got, len(seeds))
 		}
 	})
 }

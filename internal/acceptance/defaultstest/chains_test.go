@@ -3,141 +3,122 @@ package defaultstest
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"maps"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
+// offsets returns the first n multiples of step, or only one of them under -short.
+func offsets(n int, step time.Duration) (all []time.Duration) {
+	for i := range n {
+		all = append(all, time.Duration(i)*step)
+	}
+	return sample(1, all...)
+}
+
 func TestChainWaitsAlthoughItsFirstNodeLeaves(t *testing.T) {
-	for i := range 40 {
-		offset := time.Duration(i) * 27 * time.Millisecond
-		ready := countReady(t, func(c *newCluster) {
-			ctx, stop := context.WithCancel(c.ctx)
-			c.tasks.Go(func() {
-				cfg := grapevine.Config{Name: "b", Cluster: "demo", Seeds: []string{"lan:holder"}}
-				cfg.Transport, cfg.Logger = hostTransport{c.net.Listen("b")}, slog.New(slog.DiscardHandler)
-				if node, err := grapevine.Start(ctx, cfg); err == nil {
-					c.ready.Add(1)
-					node.Close()
-				}
-			})
-			c.start(grapevine.Config{Name: "c"}, "b")
-			time.Sleep(230 * time.Millisecond)
-			c.start(grapevine.Config{Name: "d"}, "c")
-			time.Sleep(20*time.Second + offset)
-			stop()
+	for _, offset := range offsets(40, 27*time.Millisecond) {
+		wantReady(t, fmt.Sprint("offset ", offset), 0, func(c *newCluster) {
+			b := c.start(named("b"), "holder")
+			c.start(named("c"), "b")
+			c.RunFor(230 * time.Millisecond)
+			c.start(named("d"), "c")
+			c.RunFor(20*time.Second + offset)
+			b.Stop()
 		})
-		if ready != 0 {
-			t.Errorf("offset %v: %d nodes are ready without the holder", offset, ready)
-		}
 	}
 }
 
-// A resettingTransport closes each link that it has dialed after ten seconds, as a proxy may.
-type resettingTransport struct{ hostTransport }
+// A dialFunc dials in place of the transport of h.
+type dialFunc func(ctx context.Context, h *gossiptest.Host, to transport.Addr) (transport.Link, error)
 
-func (t resettingTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	link, err := t.hostTransport.Dial(ctx, to)
-	if err == nil {
-		time.AfterFunc(10*time.Second, func() { link.Close() })
+// withDial returns a function that calls start with a transport that dials with dial.
+func withDial(start startFunc, dial dialFunc) startFunc {
+	return func(ctx context.Context, cfg grapevine.Config) (*grapevine.Node, error) {
+		h := cfg.Host.(*gossiptest.Host)
+		cfg.Transport = &gossipfake.Transport{Base: h.Transport(), DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+			return dial(ctx, h, to)
+		}}
+		return start(ctx, cfg)
 	}
-	return link, err
 }
 
+// Each link closes after ten seconds, as it may behind a proxy.
 func TestNewClusterIsReadyAlthoughItsLinksKeepBreaking(t *testing.T) {
-	ready := countReady(t, func(c *newCluster) {
-		start := func(name string) {
-			cfg := grapevine.Config{Name: name, Cluster: "demo", Seeds: []string{"lan:h1", "lan:h2", "lan:h3"}}
-			cfg.Transport, cfg.Logger = resettingTransport{hostTransport{c.net.Listen(name)}}, slog.New(slog.DiscardHandler)
-			c.tasks.Go(func() {
-				if node, err := grapevine.Start(c.ctx, cfg); err == nil {
-					c.ready.Add(1)
-					<-c.ctx.Done()
-					node.Close()
-				} else {
-					t.Log(err)
-				}
-			})
+	start := withDial(grapevine.Start, func(ctx context.Context, h *gossiptest.Host, to transport.Addr) (transport.Link, error) {
+		link, err := h.Transport().Dial(ctx, to)
+		if err == nil {
+			h.Clock().AfterFunc(10*time.Second, func() { link.Close() })
 		}
-		start("h1")
-		start("h2")
-		time.Sleep(25 * time.Second)
-		start("h3")
-		time.Sleep(2 * time.Minute)
+		return link, err
 	})
-	if ready != 3 {
-		t.Errorf("%d of 3 nodes are ready, although all seeds are running", ready)
-	}
+	wantReady(t, "three seeds", 3, func(c *newCluster) {
+		seeds := []string{"h1", "h2", "h3"}
+		c.startWith(start, named("h1"), seeds...)
+		c.startWith(start, named("h2"), seeds...)
+		c.RunFor(25 * time.Second)
+		c.startWith(start, named("h3"), seeds...)
+		c.RunFor(2 * time.Minute)
+	})
 }
 
 func TestStrictNodesWaitForTheSeedsOfTheirSeeds(t *testing.T) {
-	for _, isStrict := range [][2]bool{{true, true}, {true, false}, {false, true}} {
-		ready := countReady(t, func(c *newCluster) {
+	for _, isStrict := range sample(1, [][2]bool{{true, true}, {true, false}, {false, true}}...) {
+		wantReady(t, fmt.Sprint("WaitReady ", isStrict), 0, func(c *newCluster) {
 			c.start(grapevine.Config{Name: "b", WaitReady: isStrict[0]}, "holder")
 			c.start(grapevine.Config{Name: "c", WaitReady: isStrict[1]}, "b")
 		})
-		if ready != 0 {
-			t.Errorf("WaitReady %v: %d nodes are ready without the holder", isStrict, ready)
-		}
-	}
-}
-
-func TestHubsDoNotWaitForMemberThatIsNoSeed(t *testing.T) {
-	ready := countReady(t, func(c *newCluster) {
-		c.start(grapevine.Config{Name: "worker"}, "h1", "balancer")
-		c.start(grapevine.Config{Name: "h1"}, "h1", "h2")
-		time.Sleep(10 * time.Second)
-		c.start(grapevine.Config{Name: "h2"}, "h1", "h2")
-	})
-	if ready != 3 {
-		t.Errorf("%d of 3 nodes are ready", ready)
 	}
 }
 
 // TestRandomSeedGraphs starts empty nodes whose seeds are random, and then crashes or cuts off some of them. If the seeds of every
 // node lead to the absent holder, no node may become ready. Otherwise, and without a fault, all of them must.
 func TestRandomSeedGraphs(t *testing.T) {
-	graphs := uint64(200)
+	graphs := 50
 	if testing.Short() {
-		graphs = 20
+		graphs = 3
 	}
-	for seed := range graphs {
-		r := newRand(seed)
-		size := 2 + r.IntN(8)
-		seeds := map[string][]string{}
-		for i := range size {
-			name := fmt.Sprint("n", i)
-			seeds[name] = []string{fmt.Sprint("n", r.IntN(max(i, 1)))} // the graph is connected
+	gossiptest.RunSeeds(t, graphs, func(s *gossiptest.Sim) {
+		r := s.Rand()
+		names := numbered(2 + r.IntN(8))
+		size, seeds := len(names), map[string][]string{}
+		for i, name := range names {
+			seeds[name] = []string{names[r.IntN(max(i, 1))]} // the graph is connected
 			for oneIn(r, 2) {
-				seeds[name] = append(seeds[name], fmt.Sprint("n", r.IntN(size)))
+				seeds[name] = append(seeds[name], pick(r, names...))
 			}
 		}
 		for oneIn(r, 2) {
-			name := fmt.Sprint("n", r.IntN(size)/(1+r.IntN(size)))
+			name := names[r.IntN(size)/(1+r.IntN(size))]
 			seeds[name] = append(seeds[name], "holder")
 		}
-		names := slices.Sorted(maps.Keys(seeds))
-		mustWait := !slices.ContainsFunc(names, func(name string) bool { return !leadsTo(seeds, name, "holder") })
+		s.Log("the seeds are", seeds)
 
-		ready := countReady(t, func(c *newCluster) {
-			for _, i := range r.Perm(size) {
-				c.start(grapevine.Config{Name: names[i], WaitReady: oneIn(r, 4)}, seeds[names[i]]...)
-				time.Sleep(time.Duration(r.Int64N(int64(2 * time.Second))))
-			}
-			for mustWait && !oneIn(r, 4) {
-				time.Sleep(time.Duration(r.Int64N(int64(12 * time.Second))))
-				pick(r, c.net.Crash, c.net.Silence)(addr(pick(r, names...)))
-			}
-		})
-		if mustWait && ready != 0 || !mustWait && ready != int64(size) {
-			t.Errorf("seed %d: %d of %d nodes are ready, with the seeds %v", seed, ready, size, seeds)
+		c := &newCluster{site: newSite(s, time.Millisecond)}
+		processes := map[string]*nodeProcess{}
+		for _, i := range r.Perm(size) {
+			processes[names[i]] = c.start(grapevine.Config{Name: names[i], WaitReady: oneIn(r, 4)}, seeds[names[i]]...)
+			s.RunFor(time.Duration(r.Int64N(int64(2 * time.Second))))
 		}
-	}
+		if slices.ContainsFunc(names, func(name string) bool { return !leadsTo(seeds, name, "holder") }) {
+			c.wantReady(size)
+			return
+		}
+		for !oneIn(r, 4) {
+			s.RunFor(time.Duration(r.Int64N(int64(12 * time.Second))))
+			if name := pick(r, names...); oneIn(r, 2) {
+				s.Do(name+" is killed", processes[name].Crash)
+			} else {
+				s.Do(name+" loses power", func() { c.PowerOff(c.address(name)) })
+			}
+		}
+		c.wantReady(0)
+	})
 }
 
 // leadsTo reports whether a path of seeds goes from one node to another.

@@ -3,8 +3,8 @@ package defaultstest
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"sync"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -12,243 +12,173 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-func lan(names ...string) (addrs []transport.Addr) {
-	for _, n := range names {
-		addrs = append(addrs, transport.MakeAddr("lan", n))
-	}
-	return addrs
-}
-
-// startWithDNS starts a node whose resolver calls answer.
-func (c *newCluster) startWithDNS(name string, answer func() ([]string, error)) {
-	var mu sync.Mutex
-	r := resolver.Func(func(context.Context) ([]transport.Addr, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		names, err := answer()
-		return lan(names...), err
-	})
-	c.start(grapevine.Config{Name: name, Resolvers: []resolver.Resolver{r}})
-}
-
-// All seeds run, and every answer is right. But some lookups fail, or return nothing.
+// All seeds run, and every answer is right. But every third lookup fails, or returns nothing.
 func TestNewClusterWithFailingLookups(t *testing.T) {
-	for _, tt := range []struct {
-		size, oneIn int
-		err         error
-	}{{12, 3, errors.New("SERVFAIL")}, {12, 3, nil}} {
-		names := numbered(tt.size)
-		var took time.Duration
-		ready := countReady(t, func(c *newCluster) {
-			for i, name := range names {
-				lookups := i
-				c.startWithDNS(name, func() ([]string, error) {
-					if lookups++; lookups%tt.oneIn == 0 {
-						return nil, tt.err
+	const size = 12
+	for _, failure := range sample(1, errors.New("SERVFAIL"), nil) {
+		wantReady(t, fmt.Sprint("error ", failure), size, func(c *newCluster) {
+			all := c.addrs(numbered(size)...)
+			for i, name := range numbered(size) {
+				var lookups atomic.Int64
+				c.start(grapevine.Config{Name: name, Resolvers: []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) {
+					if (int(lookups.Add(1))+i)%3 == 0 {
+						return nil, failure
 					}
-					return names, nil
-				})
-			}
-			for ; c.ready.Load() < int64(tt.size) && took < 30*time.Second; took += time.Second {
-				time.Sleep(time.Second)
+					return all, nil
+				})}})
 			}
 		})
-		if ready != int64(tt.size) {
-			t.Errorf("%+v: only %d nodes are ready after %v", tt, ready, took)
-		}
 	}
 }
 
 // The seed waits for the holder of the data, which is cut off.
 func TestSeedsThatCannotNameTheirOwn(t *testing.T) {
-	for name, script := range map[string]func(c *newCluster){
-		"leaf as a seed": func(c *newCluster) {
-			c.run(t, gossip.Config{}, "holder", "c")
-			c.start(grapevine.Config{Name: "c"}, "leaf")
-		},
-		"leaf that does not dial c": func(c *newCluster) {
-			c.run(t, gossip.Config{}, "holder")
-			c.start(grapevine.Config{Name: "c"}, "leaf")
-		},
-		"leaf as one of the seeds": func(c *newCluster) {
-			c.run(t, gossip.Config{}, "holder", "c")
-			c.start(grapevine.Config{Name: "c"}, "leaf", "d")
-			c.start(grapevine.Config{Name: "d"}, "c")
-		},
-		"dial-only as a seed": func(c *newCluster) {
-			c.start(grapevine.Config{Name: "d", DialOnly: true}, "holder", "c")
-			c.start(grapevine.Config{Name: "c"}, "d")
-		},
-	} {
-		if ready := countReady(t, script); ready != 0 {
-			t.Errorf("%s: %d nodes are ready without the holder", name, ready)
-		}
-	}
+	wantReady(t, "leaf as a seed", 0, func(c *newCluster) {
+		c.countBare("", false, "holder", "c")
+		c.start(named("c"), "leaf")
+	})
+	wantReady(t, "leaf that does not dial c", 0, func(c *newCluster) {
+		c.countBare("", false, "holder")
+		c.start(named("c"), "leaf")
+	})
+	wantReady(t, "leaf as one of the seeds", 0, func(c *newCluster) {
+		c.countBare("", false, "holder", "c")
+		c.start(named("c"), "leaf", "d")
+		c.start(named("d"), "c")
+	})
+	wantReady(t, "dial-only as a seed", 0, func(c *newCluster) {
+		c.start(grapevine.Config{Name: "d", DialOnly: true}, "holder", "c")
+		c.start(named("c"), "d")
+	})
+}
+
+// slowStatic returns a resolver that takes d to list the named machines.
+func (c *newCluster) slowStatic(d time.Duration, names ...string) []resolver.Resolver {
+	addrs := c.addrs(names...)
+	return []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) {
+		time.Sleep(d)
+		return addrs, nil
+	})}
 }
 
 // The new resolver is slow, and still lists the holder.
 func TestNewResolverOfWaitingSeed(t *testing.T) {
-	for _, delay := range []time.Duration{0, 3 * time.Second} {
-		ready := countReady(t, func(c *newCluster) {
-			g, err := gossip.New(gossip.Config{Name: "b", ClusterID: "demo", Transport: hostTransport{c.net.Listen("b")},
-				Logger: slog.New(slog.DiscardHandler), Resolvers: []resolver.Resolver{resolver.Static(lan("holder")...)}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			c.tasks.Go(func() { g.Run(c.ctx) })
-			c.start(grapevine.Config{Name: "c"}, "b")
-			time.Sleep(20 * time.Second)
-			g.SetResolvers([]resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) {
-				time.Sleep(delay)
-				return lan("holder"), nil
-			})})
+	for _, delay := range sample(1, 3*time.Second, 0) {
+		wantReady(t, fmt.Sprint("delay ", delay), 0, func(c *newCluster) {
+			g := c.startBare("b", false, c.static("holder"))
+			c.start(named("c"), "b")
+			c.RunFor(20 * time.Second)
+			g.SetResolvers(c.slowStatic(delay, "holder"))
 		})
-		if ready != 0 {
-			t.Errorf("delay %v: %d nodes are ready without the holder", delay, ready)
-		}
 	}
 }
 
-// Each node passes the same, correct list to SetResolvers at intervals.
+// Each node passes the same, correct list to SetResolvers every second.
 func TestNewClusterWithRepeatedSetResolvers(t *testing.T) {
-	for _, tt := range []struct {
-		size         int
-		every, delay time.Duration
-	}{{3, time.Second, 300 * time.Millisecond}, {12, time.Second, 100 * time.Millisecond}} {
-		names := numbered(tt.size)
-		var took time.Duration
-		var why error
-		ready := countReady(t, func(c *newCluster) {
-			var last *gossip.Gossip
-			for _, name := range names {
-				list := func() []resolver.Resolver {
-					return []resolver.Resolver{slowStatic(tt.delay, names)}
-				}
-				g, err := gossip.New(gossip.Config{Name: name, ClusterID: "demo", Transport: hostTransport{c.net.Listen(name)},
-					Logger: slog.New(slog.DiscardHandler), Resolvers: list()})
-				if err != nil {
-					t.Fatal(err)
-				}
-				last = g
-				c.tasks.Go(func() { g.Run(c.ctx) })
-				c.tasks.Go(func() {
-					if g.WaitReady(c.ctx) == nil {
-						c.ready.Add(1)
-					}
-				})
-				c.tasks.Go(func() {
-					for {
-						select {
-						case <-c.ctx.Done():
-							return
-						case <-time.After(tt.every):
-							g.SetResolvers(list())
-						}
-					}
-				})
-				time.Sleep(tt.every / time.Duration(tt.size))
-			}
-			for ; c.ready.Load() < int64(tt.size) && took < time.Minute; took += time.Second {
-				time.Sleep(time.Second)
-			}
-			why = last.CheckReady()
-		})
-		if ready != int64(tt.size) {
-			t.Errorf("%+v: only %d nodes are ready after %v: %v", tt, ready, took, why)
-		}
+	type row struct {
+		size  int
+		delay time.Duration
 	}
-}
-
-func slowStatic(d time.Duration, names []string) resolver.Resolver {
-	return resolver.Func(func(context.Context) ([]transport.Addr, error) { time.Sleep(d); return lan(names...), nil })
+	for _, tt := range sample(1, row{3, 300 * time.Millisecond}, row{12, 100 * time.Millisecond}) {
+		wantReady(t, fmt.Sprint(tt.size, " nodes"), tt.size, func(c *newCluster) {
+			names := numbered(tt.size)
+			for i := 0; c.countReady() < tt.size && c.Now() < 2*time.Minute; i++ {
+				if list := c.slowStatic(tt.delay, names...); i < tt.size {
+					c.bare = append(c.bare, c.startBare(names[i], false, list...))
+				} else {
+					c.bare[i%tt.size].SetResolvers(list)
+				}
+				c.RunFor(time.Second / time.Duration(tt.size))
+			}
+			if got := c.countReady(); got != tt.size {
+				c.Errorf("only %d nodes are ready while the calls go on: %v", got, c.bare[tt.size-1].CheckReady())
+			}
+		})
+	}
 }
 
 // The leaf takes an ID after 20 seconds.
 func TestSeedThatTakesAnIDLater(t *testing.T) {
 	for _, tt := range []struct {
 		seeds []string
-		want  int64
+		want  int
 	}{{[]string{"a"}, 2}, {[]string{"a", "holder"}, 0}} {
-		ready := countReady(t, func(c *newCluster) {
-			g, err := gossip.New(gossip.Config{ClusterID: "demo", Transport: hostTransport{c.net.Listen("leaf")},
-				Logger: slog.New(slog.DiscardHandler), Resolvers: []resolver.Resolver{resolver.Static(lan(tt.seeds...)...)}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			c.tasks.Go(func() { g.Run(c.ctx) })
-			c.start(grapevine.Config{Name: "a"}, "leaf", "b")
-			c.start(grapevine.Config{Name: "b"}, "leaf", "a")
-			time.Sleep(20 * time.Second)
-			if err := g.SetNodeDescriptor(&gossip.NodeDescriptor{NodeId: 7, Address: &gossippb.UnresolvedAddr{Network: "lan", Address: "leaf"}}); err != nil {
-				t.Error(err)
-			}
+		wantReady(t, fmt.Sprint("its seeds are ", tt.seeds), tt.want, func(c *newCluster) {
+			g := c.startBare("", false, c.static(tt.seeds...))
+			c.start(named("a"), "leaf", "b")
+			c.start(named("b"), "leaf", "a")
+			c.RunFor(20 * time.Second)
+			address := &gossippb.UnresolvedAddr{Network: "tcp", Address: c.address("leaf")}
+			nodetest.Must(c, g.SetNodeDescriptor(&gossip.NodeDescriptor{NodeId: 7, Address: address}))
 		})
-		if ready != tt.want {
-			t.Errorf("%+v: %d nodes are ready", tt, ready)
-		}
 	}
+}
+
+// startHolder starts the node "holder" with the key "k". It returns a store without entries, whose only peer is the holder.
+func (c *newCluster) startHolder() storage.Store {
+	nodetest.Must(c, c.await(c.start(named("holder"))).Put(c.Context(), "k", []byte("v"), nil))
+	disk := new(storage.Memory)
+	old := c.start(grapevine.Config{Name: "old-b", Store: disk, Persist: []string{"-"}}, "holder")
+	c.await(old)
+	c.RunFor(10 * time.Second)
+	old.Stop()
+	c.ready.Store(0)
+	return disk
+}
+
+// withUnreadablePeers returns a wrapper of disk that cannot read the stored peers for the given time.
+func (c *newCluster) withUnreadablePeers(disk storage.Store, d time.Duration) storage.Store {
+	end := c.Now() + d
+	return &gossipfake.Store{Base: disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		if key == "gossip.peers" && c.Now() < end {
+			return nil, errors.New("disk busy")
+		}
+		return disk.Get(ctx, key)
+	}}
+}
+
+// startWithKey is a startFunc that requires the key of the holder at the moment at which the node is ready.
+func (c *newCluster) startWithKey(ctx context.Context, cfg grapevine.Config) (*grapevine.Node, error) {
+	n, err := grapevine.Start(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := n.GetInfo("k"); err != nil {
+		c.Errorf("%s is ready and empty", cfg.Name)
+	}
+	return n, nil
 }
 
 // The holder runs and is reachable. Only the stored peers of b lead to it, and b cannot read them for 20 seconds.
 func TestSeedWithUnreadPeers(t *testing.T) {
-	for _, kind := range []string{"c has run before", "c is strict", "c is new", "c is new and waits for d"} {
-		for _, unreadable := range []time.Duration{0, 20 * time.Second} {
-			countReady(t, func(c *newCluster) {
-				must := func(n *grapevine.Node, err error) *grapevine.Node {
-					if err != nil {
-						t.Fatal(err)
-					}
-					return n
-				}
-				holder := must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "holder"})))
-				c.tasks.Go(func() { <-c.ctx.Done(); holder.Close() })
-				must(nil, holder.Put(c.ctx, "k", []byte("v"), nil))
-				disk, diskOfC := new(storage.Memory), new(storage.Memory)
-				old := must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-b", Store: disk, Persist: []string{"-"}}, "holder")))
-				time.Sleep(10 * time.Second)
-				old.Close()
+	for _, kind := range sample(1, "c is new and waits for d", "c has run before", "c is strict", "c is new") {
+		for _, unreadable := range sample(1, 20*time.Second, 0) {
+			seedsOfC := []string{"b"}
+			if kind == "c is new and waits for d" {
+				seedsOfC = append(seedsOfC, "d")
+			}
+			wantReady(t, fmt.Sprint(kind, ", unreadable for ", unreadable), 1+len(seedsOfC), func(c *newCluster) {
+				disk := c.startHolder()
 				cfgC := grapevine.Config{Name: "c", WaitReady: kind == "c is strict"}
-				seedsOfC := []string{"b"}
 				if kind == "c has run before" {
-					must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-c", Store: diskOfC, Persist: []string{"-"}}))).Close()
-					cfgC.Store, cfgC.Persist = diskOfC, []string{"-"}
+					cfgC.Store, cfgC.Persist = new(storage.Memory), []string{"-"}
+					old := c.start(grapevine.Config{Name: "old-c", Store: cfgC.Store, Persist: cfgC.Persist})
+					c.await(old)
+					old.Stop()
+					c.ready.Store(0)
 				}
-				time.Sleep(10 * time.Second)
-				began := time.Now()
-				store := &gossipfake.Store{Base: disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
-					if key == "gossip.peers" && time.Since(began) < unreadable {
-						return nil, errors.New("disk busy")
-					}
-					return disk.Get(ctx, key)
-				}}
-				start := func(cfg grapevine.Config, seeds ...string) {
-					cfg = c.configure(cfg, seeds...)
-					c.tasks.Go(func() {
-						n, err := grapevine.Start(c.ctx, cfg)
-						if err != nil {
-							t.Errorf("%s, %v: %s: %v", kind, unreadable, cfg.Name, err)
-							return
-						}
-						if _, err := n.GetInfo("k"); err != nil {
-							t.Errorf("%s, unreadable for %v: %s is ready and empty after %v", kind, unreadable, cfg.Name, time.Since(began))
-						}
-						<-c.ctx.Done()
-						n.Close()
-					})
-				}
-				if kind == "c is new and waits for d" {
-					seedsOfC = append(seedsOfC, "d")
-				}
-				start(grapevine.Config{Name: "b", Store: store}, "c")
-				start(cfgC, seedsOfC...)
+				c.RunFor(10 * time.Second)
+				c.startWith(c.startWithKey, grapevine.Config{Name: "b", Store: c.withUnreadablePeers(disk, unreadable)}, "c")
+				c.startWith(c.startWithKey, cfgC, seedsOfC...)
 				if len(seedsOfC) > 1 {
-					time.Sleep(10 * time.Second)
-					start(grapevine.Config{Name: "d"}, "c")
+					c.RunFor(10 * time.Second)
+					c.startWith(c.startWithKey, named("d"), "c")
 				}
 			})
 		}
@@ -257,31 +187,14 @@ func TestSeedWithUnreadPeers(t *testing.T) {
 
 // The leaf is on the machine of a, and starts after a has dialed it. It then waits for the holder.
 func TestLeafSeedThatWasVacant(t *testing.T) {
-	ready := countReady(t, func(c *newCluster) {
-		start := func(cfg grapevine.Config, seeds ...string) {
-			cfg.Cluster, cfg.Transport, cfg.Logger, cfg.Seeds = "demo", c.net.Listen(cfg.Name), slog.New(slog.DiscardHandler), seeds
-			c.tasks.Go(func() {
-				if node, err := grapevine.Start(c.ctx, cfg); err == nil {
-					c.ready.Add(1)
-					<-c.ctx.Done()
-					node.Close()
-				}
-			})
-		}
-		start(grapevine.Config{Name: "b", WaitReady: true}, "mem:a", "mem:d")
-		time.Sleep(time.Second)
-		start(grapevine.Config{Name: "a"}, "mem:leaf", "mem:b")
-		time.Sleep(10 * time.Second)
-		g, err := gossip.New(gossip.Config{ClusterID: "demo", Transport: c.net.Listen("leaf"), Logger: slog.New(slog.DiscardHandler),
-			Resolvers: []resolver.Resolver{resolver.Static(addr("a"), addr("holder"))}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.tasks.Go(func() { g.Run(c.ctx) })
-		time.Sleep(20 * time.Second)
-		start(grapevine.Config{Name: "d"}, "mem:b")
+	wantReady(t, "on loopback", 0, func(c *newCluster) {
+		c.isLoopback = true
+		c.start(grapevine.Config{Name: "b", WaitReady: true}, "a", "d")
+		c.RunFor(time.Second)
+		c.start(named("a"), "leaf", "b")
+		c.RunFor(10 * time.Second)
+		c.startBare("", false, c.static("a", "holder"))
+		c.RunFor(20 * time.Second)
+		c.start(named("d"), "b")
 	})
-	if ready != 0 {
-		t.Errorf("%d nodes are ready without the holder", ready)
-	}
 }

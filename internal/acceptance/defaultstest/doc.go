@@ -1,5 +1,5 @@
 // Package defaultstest searches for lost writes in clusters that use only the settings of the README's first snippet:
-// Cluster, an address and Seeds. The nodes are real ones in virtual time, and an in-memory transport stands for Listen.
+// Cluster, an address and Seeds. The nodes are whole ones, in a gossiptest.Deployment.
 //
 // # The search
 //
@@ -23,9 +23,9 @@
 //
 // # Running the search
 //
-// By default, go test runs a fixed sample of the seeds, and a smaller one with -short. GRAPEVINE_REPLACEMENTS=count,seed runs
-// count plans, starting at seed. A seed fixes the plan, but not the nodes' own random choices, so a failure prints its steps
-// and may need several attempts to recur. GRAPEVINE_TRACE=1 adds the nodes' warnings to the steps:
+// By default, go test runs a fixed sample of the seeds, and a smaller one with -short. GOSSIPTEST_RUNS sets their number, and
+// GOSSIPTEST_BASE chooses other seeds. A failure is shrunk to the writes, partitions and crashes that it needs, and its report
+// has the command that replays it:
 //
-//	GRAPEVINE_REPLACEMENTS=1,1234 GRAPEVINE_TRACE=1 go test -count=20 ./internal/acceptance/defaultstest
+//	GOSSIPTEST_RUNS=5000 go test -run='^TestReplacements$' ./internal/acceptance/defaultstest
 package defaultstest

@@ -3,36 +3,28 @@ package defaultstest
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"sync/atomic"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
-	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/resolver"
-	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // b gets a further resolver, which would list the holder, but is cut off like the holder. d starts 20 seconds later.
 func TestNewResolverThatNeverAnswers(t *testing.T) {
-	for _, kind := range []string{"answers", "fails", "times out", "replaces and fails"} {
-		ready := countReady(t, func(c *newCluster) {
-			static := resolver.Static(lan("c")...)
-			g, err := gossip.New(gossip.Config{Name: "b", ClusterID: "demo", Transport: hostTransport{c.net.Listen("b")},
-				Logger: slog.New(slog.DiscardHandler), Resolvers: []resolver.Resolver{static}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			c.tasks.Go(func() { g.Run(c.ctx) })
-			c.start(grapevine.Config{Name: "c"}, "b", "d")
-			time.Sleep(10 * time.Second)
+	for _, kind := range sample(1, "fails", "answers", "times out", "replaces and fails") {
+		wantReady(t, kind, 0, func(c *newCluster) {
+			static, holder := c.static("c"), c.addrs("holder")
+			g := c.startBare("b", false, static)
+			c.start(named("c"), "b", "d")
+			c.RunFor(10 * time.Second)
 			all := []resolver.Resolver{static, resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
 				switch kind {
 				case "answers":
-					return lan("holder"), nil
+					return holder, nil
 				case "times out":
 					<-ctx.Done()
 				}
@@ -42,98 +34,42 @@ func TestNewResolverThatNeverAnswers(t *testing.T) {
 				all = all[1:]
 			}
 			g.SetResolvers(all)
-			time.Sleep(20 * time.Second)
-			c.start(grapevine.Config{Name: "d"}, "c")
+			c.RunFor(20 * time.Second)
+			c.start(named("d"), "c")
 		})
-		if ready != 0 {
-			t.Errorf("%s: %d nodes are ready without the holder", kind, ready)
-		}
 	}
-}
-
-// A farHolderTransport delays each dial of the holder.
-type farHolderTransport struct {
-	transport.Transport
-	delay time.Duration
-}
-
-func (t farHolderTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	if to.String() == "holder" {
-		time.Sleep(t.delay)
-	}
-	return t.Transport.Dial(ctx, to)
 }
 
 // This is like TestSeedWithUnreadPeers, but the new nodes c and d are already waiting when b starts.
 func TestRestartedSeedOfWaitingNodes(t *testing.T) {
-	for _, tt := range []struct {
-		unreadable, dial time.Duration
-		isChain          bool
-	}{
-		{0, 0, true}, {20 * time.Second, 0, true}, {0, 300 * time.Millisecond, true},
-		{20 * time.Second, 0, false}, {0, 600 * time.Millisecond, false},
-		{20 * time.Second, 600 * time.Millisecond, false},
-	} {
-		var bad []time.Duration
-		for i := range 4 {
-			offset := time.Duration(i) * 265 * time.Millisecond
-			var empty, done atomic.Int64
-			countReady(t, func(c *newCluster) {
-				must := func(n *grapevine.Node, err error) *grapevine.Node {
-					if err != nil {
-						t.Fatal(err)
+	type row struct {
+		unreadable time.Duration
+		dial       time.Duration // the delay of each dial of the holder
+		isChain    bool
+	}
+	for _, tt := range sample(2, []row{
+		{20 * time.Second, 600 * time.Millisecond, false}, {0, 300 * time.Millisecond, true},
+		{0, 0, true}, {20 * time.Second, 0, true}, {20 * time.Second, 0, false}, {0, 600 * time.Millisecond, false},
+	}...) {
+		for _, offset := range offsets(4, 265*time.Millisecond) {
+			wantReady(t, fmt.Sprintf("unreadable %v, dial %v, chain %v, offset %v", tt.unreadable, tt.dial, tt.isChain, offset), 3, func(c *newCluster) {
+				disk, holder := c.startHolder(), c.address("holder")
+				start := withDial(c.startWithKey, func(ctx context.Context, h *gossiptest.Host, to transport.Addr) (transport.Link, error) {
+					if to.String() == holder {
+						time.Sleep(tt.dial)
 					}
-					return n
-				}
-				holder := must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "holder"})))
-				c.tasks.Go(func() { <-c.ctx.Done(); holder.Close() })
-				must(nil, holder.Put(c.ctx, "k", []byte("v"), nil))
-				disk := new(storage.Memory)
-				old := must(grapevine.Start(c.ctx, c.configure(grapevine.Config{Name: "old-b", Store: disk, Persist: []string{"-"}}, "holder")))
-				time.Sleep(10 * time.Second)
-				old.Close()
-				start := func(cfg grapevine.Config, seeds ...string) {
-					cfg = c.configure(cfg, seeds...)
-					cfg.Transport = farHolderTransport{cfg.Transport, tt.dial}
-					c.tasks.Go(func() {
-						n, err := grapevine.Start(c.ctx, cfg)
-						if err != nil {
-							t.Errorf("%+v: %s: %v", tt, cfg.Name, err)
-							return
-						}
-						if _, err := n.GetInfo("k"); err != nil {
-							empty.Add(1)
-						}
-						done.Add(1)
-						<-c.ctx.Done()
-						n.Close()
-					})
-				}
+					return h.Transport().Dial(ctx, to)
+				})
 				seedsOfC, seedsOfB := []string{"b", "c", "d"}, []string{"b", "c", "d"}
 				if tt.isChain {
 					seedsOfC, seedsOfB = []string{"d"}, []string{"c", "d"}
 				}
-				start(grapevine.Config{Name: "c"}, seedsOfC...)
-				time.Sleep(170 * time.Millisecond)
-				start(grapevine.Config{Name: "d"}, "b", "c", "d")
-				time.Sleep(10*time.Second + offset)
-				began := time.Now()
-				start(grapevine.Config{Name: "b", Persist: []string{"-"}, Store: &gossipfake.Store{Base: disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
-					if key == "gossip.peers" && time.Since(began) < tt.unreadable {
-						return nil, errors.New("disk busy")
-					}
-					return disk.Get(ctx, key)
-				}}}, seedsOfB...)
+				c.startWith(start, named("c"), seedsOfC...)
+				c.RunFor(170 * time.Millisecond)
+				c.startWith(start, named("d"), "b", "c", "d")
+				c.RunFor(10*time.Second + offset)
+				c.startWith(start, grapevine.Config{Name: "b", Persist: []string{"-"}, Store: c.withUnreadablePeers(disk, tt.unreadable)}, seedsOfB...)
 			})
-			if done.Load() != 3 {
-				t.Errorf("%+v, %v: only %d nodes are ready", tt, offset, done.Load())
-			}
-			if empty.Load() > 0 {
-				bad = append(bad, offset)
-			}
-		}
-		if len(bad) > 0 {
-			t.Errorf("%+v: nodes are ready and empty at the offsets %v", tt, bad)
 		}
 	}
 }

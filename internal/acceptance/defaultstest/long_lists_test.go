@@ -5,101 +5,87 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// numbered returns the names n0, n1 and so on.
-func numbered(n int) (names []string) {
-	for i := range n {
-		names = append(names, fmt.Sprint("n", i))
-	}
-	return names
-}
-
 // The hub has many seeds, one of which waits for the holder. The other nodes lose both, in either order.
 func TestChainWaitsAlthoughHubAndWaitingSeedAreLost(t *testing.T) {
-	hub, waiting := []transport.Addr{addr("hub")}, []transport.Addr{addr("waiting")}
-	for name, fault := range map[string]func(c *newCluster){
-		"the seed is cut off first": func(c *newCluster) {
-			c.net.Partition(waiting)
-			time.Sleep(4 * time.Second)
-			c.net.Partition(waiting, hub)
+	nodetest.SkipIfShort(t, "starts 34 nodes")
+	for name, fault := range map[string]func(c *newCluster, waiting *nodeProcess){
+		"the seed is cut off first": func(c *newCluster, _ *nodeProcess) {
+			c.Partition(c.address("waiting"))
+			c.RunFor(4 * time.Second)
+			c.Partition(c.address("hub"))
 		},
-		"the seed crashes while the hub is cut off": func(c *newCluster) {
-			c.net.Partition(hub)
-			c.net.Crash(addr("waiting"))
+		"the seed crashes while the hub is cut off": func(c *newCluster, waiting *nodeProcess) {
+			c.Partition(c.address("hub"))
+			waiting.Crash()
 		},
 	} {
 		for _, limit := range []int{0, 256} {
-			ready := countReady(t, func(c *newCluster) {
-				c.start(grapevine.Config{Name: "waiting"}, "hub", "holder")
+			wantReady(t, fmt.Sprint(name, ", Limits.Value ", limit), 0, func(c *newCluster) {
+				waiting := c.start(named("waiting"), "hub", "holder")
 				for _, name := range numbered(32) {
-					c.start(grapevine.Config{Name: name}, "hub")
+					c.start(named(name), "hub")
 				}
 				c.start(withValueLimit("hub", limit), append(numbered(32), "waiting")...)
-				time.Sleep(20 * time.Second)
-				fault(c)
+				c.RunFor(20 * time.Second)
+				fault(c, waiting)
 			})
-			if ready != 0 {
-				t.Errorf("%s, Limits.Value %d: %d nodes are ready without the holder", name, limit, ready)
-			}
 		}
 	}
 }
 
 // The address of a load balancer is never that of a member, so the worker has a missing seed for good.
 func TestManySeedsDoNotWaitForMemberThatIsNoSeed(t *testing.T) {
-	for _, tt := range []struct{ size, limit int }{{size: 33}, {size: 16, limit: 256}} {
-		ready := countReady(t, func(c *newCluster) {
+	for _, tt := range sample(1, []struct{ size, limit int }{{size: 16, limit: 256}, {size: 33}}...) {
+		wantReady(t, fmt.Sprint(tt.size, " seeds"), tt.size+1, func(c *newCluster) {
 			c.start(withValueLimit("worker", tt.limit), "n0", "balancer")
 			seeds := numbered(tt.size)
 			for i, name := range seeds {
 				if i == tt.size-1 {
-					time.Sleep(10 * time.Second)
+					c.RunFor(10 * time.Second)
 				}
 				c.start(withValueLimit(name, tt.limit), seeds...)
 			}
 		})
-		if ready != int64(tt.size+1) {
-			t.Errorf("%+v: %d of %d nodes are ready", tt, ready, tt.size+1)
-		}
 	}
 }
 
 // startWithDifferentSeeds starts the nodes names[from:]. Each has all nodes but its predecessor as seeds, so no checksum is of use.
 func (c *newCluster) startWithDifferentSeeds(names []string, from int) {
 	for i := from; i < len(names); i++ {
-		c.start(grapevine.Config{Name: names[i]}, slices.Concat(names[i:], names[:i])[:len(names)-1]...)
+		c.start(named(names[i]), slices.Concat(names[i:], names[:i])[:len(names)-1]...)
 	}
 }
 
 func TestNewClusterWithDifferentLongListsIsReady(t *testing.T) {
-	const size = 35
-	if ready := countReady(t, func(c *newCluster) { c.startWithDifferentSeeds(numbered(size), 0) }); ready != size {
-		t.Errorf("%d of %d nodes are ready", ready, size)
+	for _, size := range sample(1, 6, 35) {
+		wantReady(t, fmt.Sprint(size, " nodes"), size, func(c *newCluster) { c.startWithDifferentSeeds(numbered(size), 0) })
 	}
 }
 
 func TestNodeThatCannotHoldTheListsNamesItsLimit(t *testing.T) {
-	countReady(t, func(c *newCluster) {
-		names := numbered(20)
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c, names := &newCluster{site: newSite(s, time.Millisecond)}, numbered(20)
 		c.startWithDifferentSeeds(names, 1)
-		ctx, cancel := context.WithTimeout(c.ctx, 30*time.Second)
-		defer cancel()
-		node, err := grapevine.Start(ctx, c.configure(withValueLimit(names[0], 256), names[:19]...))
-		if err == nil {
-			node.Close()
-		}
-		if want := "raise Limits.Value (256)"; err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("Start() = %v, want an error that contains %q", err, want)
+		_, err := c.startWith(func(ctx context.Context, cfg grapevine.Config) (*grapevine.Node, error) {
+			ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+			defer cancel()
+			return grapevine.Start(ctx, cfg)
+		}, withValueLimit(names[0], 256), names[:19]...).Wait(time.Minute)
+		if want := "raise Limits.Value (256)"; !strings.Contains(fmt.Sprint(err), want) {
+			s.Errorf("Start() = %v, want an error that contains %q", err, want)
 		}
 	})
 }
@@ -110,104 +96,90 @@ func TestNodeWithoutRoomForItsSeeds(t *testing.T) {
 	withID := func(limit int) grapevine.Config {
 		return grapevine.Config{Name: name, Configure: func(c *gossip.Config) { c.NodeID, c.Limits.Value = 7, limit }}
 	}
-	var size int
-	countReady(t, func(c *newCluster) {
-		node, err := grapevine.Start(c.ctx, c.configure(withID(0)))
-		nodetest.Must(t, err)
-		defer node.Close()
-		descriptor, err := node.GetInfo(gossip.MakeNodeIDKey(7))
-		nodetest.Must(t, err)
-		size = len(descriptor)
-	})
-	for first, want := range map[string]int64{"holder": 0, name: 2} {
-		ready := countReady(t, func(c *newCluster) {
-			c.start(grapevine.Config{Name: "b"}, first)
-			c.start(withID(size+4), "b")
+	for first, want := range map[string]int{"holder": 0, name: 2} {
+		wantReady(t, "the seed of b is "+first, want, func(c *newCluster) {
+			alone := c.start(withID(0))
+			descriptor, err := c.await(alone).GetInfo(gossip.MakeNodeIDKey(7))
+			nodetest.Must(c, err)
+			alone.Stop()
+			c.ready.Store(0)
+
+			c.start(named("b"), first)
+			c.start(withID(len(descriptor)+4), "b")
 		})
-		if ready != want {
-			t.Errorf("the seed of b is %s: %d nodes are ready, want %d", first, ready, want)
-		}
+	}
+}
+
+// watchLists returns a value for Config.Setup that reports the list of seeds in each descriptor whose key matches pattern.
+func watchLists(pattern string, report func(length int)) func(*grapevine.Node) error {
+	return func(n *grapevine.Node) error {
+		_, err := n.RegisterCallback(pattern, func(_ string, value []byte) {
+			var d gossippb.NodeDescriptor
+			if d.UnmarshalVT(value) == nil {
+				report(len(d.GetHubs()))
+			}
+		})
+		return err
 	}
 }
 
 // Equal lists must not be named in full, because n nodes would hold n² IDs each.
 func TestEqualListsAreNamedByChecksum(t *testing.T) {
 	const size = 12
-	named := 0
-	countReady(t, func(c *newCluster) {
-		seeds := numbered(size)
-		count := func(n *grapevine.Node) error {
-			n.RegisterCallback("^"+gossip.KeyNodeIDPrefix+":", func(_ string, value []byte) {
-				var d gossippb.NodeDescriptor
-				if d.UnmarshalVT(value) == nil {
-					named = max(named, len(d.GetHubs()))
-				}
-			})
-			return nil
-		}
-		c.start(grapevine.Config{Name: seeds[0], Setup: count}, seeds...)
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c, seeds := &newCluster{site: newSite(s, time.Millisecond)}, numbered(size)
+		var longest atomic.Int64
+		watch := watchLists("^"+gossip.KeyNodeIDPrefix+":", func(length int) { longest.Store(max(longest.Load(), int64(length))) })
+		c.start(grapevine.Config{Name: seeds[0], Setup: watch}, seeds...)
 		for _, name := range seeds[1:] {
-			c.start(grapevine.Config{Name: name}, seeds...)
+			c.start(named(name), seeds...)
+		}
+		c.wantReady(size)
+		s.RunFor(5 * time.Second)
+		if got := longest.Load(); got != 1 {
+			s.Errorf("the longest list in a descriptor has %d IDs, want 1", got)
 		}
 	})
-	if named != 1 {
-		t.Errorf("the longest list in a descriptor has %d IDs, want 1", named)
-	}
 }
 
 // The node "slow" names its seeds when a peer asks. A node with another ID then replaces its seed b, long before its next check.
 func TestNodeWithLongPingIntervalUpdatesItsList(t *testing.T) {
-	ready := countReady(t, func(c *newCluster) {
-		ctx, stop := context.WithCancel(c.ctx)
-		cfg := c.configure(grapevine.Config{Name: "b", Configure: func(c *gossip.Config) { c.NodeID = 7 }}, "holder")
-		c.tasks.Go(func() {
-			if node, err := grapevine.Start(ctx, cfg); err == nil {
-				t.Error("b is ready without the holder")
-				node.Close()
-			}
-		})
+	wantReady(t, "b is replaced", 3, func(c *newCluster) {
+		b := c.start(grapevine.Config{Name: "b", Configure: func(c *gossip.Config) { c.NodeID = 7 }}, "holder")
 		c.start(grapevine.Config{Name: "slow", Configure: func(c *gossip.Config) { c.Timers.Ping = 10 * time.Minute }}, "b", "c")
-		c.start(grapevine.Config{Name: "c"}, "slow")
-		time.Sleep(90 * time.Second)
-		stop()
-		time.Sleep(10 * time.Second)
-		c.start(grapevine.Config{Name: "b"}, "c")
+		c.start(named("c"), "slow")
+		if _, err := b.Wait(90 * time.Second); err == nil {
+			c.Error("b is ready without the holder")
+		}
+		b.Stop()
+		c.RunFor(10 * time.Second)
+		c.start(named("b"), "c")
 	})
-	if ready != 3 {
-		t.Errorf("%d of 3 nodes are ready", ready)
-	}
 }
 
 // The node "slow" gains a seed after its last peer has stopped asking it for pings. A distant node could still act on its list.
 func TestNodeWithLongPingIntervalWithdrawsItsList(t *testing.T) {
-	var hasList []bool
-	countReady(t, func(c *newCluster) {
-		watch := func(n *grapevine.Node) error {
-			n.RegisterCallback("^"+gossip.MakeNodeIDKey(7)+"$", func(_ string, value []byte) {
-				var d gossippb.NodeDescriptor
-				if d.UnmarshalVT(value) == nil && c.ctx.Err() == nil {
-					hasList = append(hasList, len(d.GetHubs()) > 0)
-				}
-			})
-			return nil
-		}
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := &newCluster{site: newSite(s, time.Millisecond)}
+		var hasList []bool
+		watch := watchLists("^"+gossip.MakeNodeIDKey(7)+"$", func(length int) { hasList = append(hasList, length > 0) })
 		c.start(grapevine.Config{Name: "b", Setup: watch}, "holder")
-		growsAt := time.Now().Add(time.Minute)
+		seeds := c.addrs("b", "holder")
 		growing := resolver.Func(func(context.Context) ([]transport.Addr, error) {
-			if time.Now().Before(growsAt) {
-				return []transport.Addr{transport.MakeAddr("lan", "b")}, nil
+			if s.Now() < time.Minute {
+				return seeds[:1], nil
 			}
-			return []transport.Addr{transport.MakeAddr("lan", "b"), transport.MakeAddr("lan", "holder")}, nil
+			return seeds, nil
 		})
 		c.start(grapevine.Config{Name: "slow", Resolvers: []resolver.Resolver{growing}, Configure: func(c *gossip.Config) {
 			c.NodeID, c.Timers.Ping = 7, 10*time.Minute
 		}})
-		c.start(grapevine.Config{Name: "c"}, "slow")
-		time.Sleep(30 * time.Second)
-		c.net.Crash(addr("c"))
-		time.Sleep(2 * time.Minute)
+		asker := c.start(named("c"), "slow")
+		s.RunFor(30 * time.Second)
+		asker.Crash()
+		s.RunFor(3 * time.Minute)
+		if got, want := slices.Compact(hasList), []bool{false, true, false}; !slices.Equal(got, want) {
+			s.Errorf("the descriptors have a list: %v, want %v", got, want)
+		}
 	})
-	if got, want := slices.Compact(hasList), []bool{false, true, false}; !slices.Equal(got, want) {
-		t.Errorf("the descriptors have a list: %v, want %v", got, want)
-	}
 }

@@ -3,10 +3,10 @@ package defaultstest
 import (
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // An outcome is something that the search counts once per run.
@@ -30,10 +30,7 @@ const (
 // judge lets the cluster settle, checks the promises, and stops every process.
 func (w *world) judge(r *rand.Rand, isComplete bool) map[outcome]bool {
 	seen := map[outcome]bool{}
-	w.mu.Lock()
-	healed := w.healed
-	w.mu.Unlock()
-	time.Sleep(time.Until(healed))
+	w.RunFor(max(w.healed-w.Now(), 0))
 	w.settle()
 	if w.checkStalls() {
 		seen[seedIsGone] = true
@@ -41,13 +38,12 @@ func (w *world) judge(r *rand.Rand, isComplete bool) map[outcome]bool {
 		w.settle()
 	}
 
-	w.mu.Lock()
 	for _, p := range w.where((*process).isStarting) {
-		w.failf("Start of %s has not returned, although all of its seeds are running", p.address)
+		w.Errorf("Start of %s has not returned, although all of its seeds are running", p.machine)
 	}
 	for _, p := range w.where((*process).isRunning) {
 		if err := p.node.CheckReady(); err != nil {
-			w.failf("%s is not ready: %v", p.address, err)
+			w.Errorf("%s is not ready: %v", p.machine, err)
 		}
 	}
 	lost := w.lostWrites()
@@ -55,7 +51,7 @@ func (w *world) judge(r *rand.Rand, isComplete bool) map[outcome]bool {
 		if excuse := w.excuse(wr); excuse != "" {
 			seen[excuse] = true
 		} else {
-			w.failf("%v is lost in silence", wr)
+			w.Errorf("%v is lost in silence", wr)
 		}
 	}
 	seen[faultless] = !seen[seedIsGone] && !w.hadFault
@@ -64,7 +60,6 @@ func (w *world) judge(r *rand.Rand, isComplete bool) map[outcome]bool {
 	seen[closeFailed] = slices.ContainsFunc(w.processes, func(p *process) bool { return p.closeErr != nil })
 	seen[calmError] = seen[closeFailed] && seen[faultless]
 	seen[falseAlarm] = seen[calmError] && len(lost) == 0
-	w.mu.Unlock()
 
 	w.stopAll(r, seen[faultless])
 	return seen
@@ -72,7 +67,6 @@ func (w *world) judge(r *rand.Rand, isComplete bool) map[outcome]bool {
 
 // checkStart checks a process whose Start has just returned. If a seed has been running for all that
 // time, and has entries, an empty node must have joined a node that was ready before, or that need not wait.
-// The caller holds mu.
 func (w *world) checkStart(p *process) {
 	began := p.began
 	members := p.node.Members()
@@ -84,26 +78,26 @@ func (w *world) checkStart(p *process) {
 		isReady := q.node != nil && q.running.Before(began) || len(q.seeds) == 0 || w.mayExcuseSeed(q)
 		return isReady && (isMember || !q.stopping.IsZero()) // a node that is stopping may have left the list already
 	})
-	for _, address := range p.seeds {
-		seed := w.listening(address)
+	for _, machine := range p.seeds {
+		seed := w.listening(machine)
 		if !hasSource && len(keysOf(p)) == 0 && seed != nil && seed.isRunning() && seed.running.Before(began) && len(keysOf(seed)) > 0 {
-			w.failf("%s is ready and empty, although its seed %s has entries", p.address, address)
+			w.Errorf("%s is ready and empty, although its seed %s has entries", p.machine, machine)
 		}
 	}
 }
 
-// mayExcuseSeed reports whether a seed on the machine of p may have refused it since its Start began. The caller holds mu.
+// mayExcuseSeed reports whether a seed on the machine of p may have refused it since its Start began.
 func (w *world) mayExcuseSeed(p *process) bool {
-	return !w.hasHosts && slices.ContainsFunc(p.seeds, func(address string) bool {
-		seed := w.listening(address)
+	return w.isLoopback && slices.ContainsFunc(p.seeds, func(machine string) bool {
+		seed := w.listening(machine)
 		return seed == nil || seed.began.After(p.began)
 	})
 }
 
-// listening returns the process at the address, or nil. The caller holds mu.
-func (w *world) listening(address string) *process {
+// listening returns the process on the machine, or nil.
+func (w *world) listening(machine string) *process {
 	for _, p := range w.processes {
-		if p.address == address && p.exited.IsZero() {
+		if p.machine == machine && p.exited.IsZero() {
 			return p
 		}
 	}
@@ -113,38 +107,30 @@ func (w *world) listening(address string) *process {
 // checkStalls reports whether any process is not ready. None of them may have a ready seed, and one must have a seed
 // that is gone.
 func (w *world) checkStalls() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	unready := w.where((*process).isUnready)
 	isSeedGone := false
 	for _, p := range unready {
-		for _, address := range p.seeds {
-			switch seed := w.listening(address); {
+		for _, machine := range p.seeds {
+			switch seed := w.listening(machine); {
 			case seed == nil:
 				isSeedGone = true
 			case !seed.isUnready():
-				w.failf("%s is not ready, although its seed %s is ready", p.address, address)
+				w.Errorf("%s is not ready, although its seed %s is ready", p.machine, machine)
 			}
 		}
 	}
 	if len(unready) > 0 && !isSeedGone {
-		w.failf("%s is not ready, although no seed is gone", unready[0].address)
+		w.Errorf("%s is not ready, although no seed is gone", unready[0].machine)
 	}
 	return len(unready) > 0
 }
 
 // reviveSeeds ends the lasting faults, because the oracle can read a node only after its Start has returned.
 func (w *world) reviveSeeds() {
-	w.mu.Lock()
-	unready := w.where((*process).isUnready)
-	w.mu.Unlock()
-	for _, p := range unready {
+	for _, p := range w.where((*process).isUnready) {
 		for _, seed := range p.seeds {
-			w.mu.Lock()
-			isGone := w.listening(seed) == nil
-			w.mu.Unlock()
-			if isGone {
-				w.start(seed, []string{p.address})
+			if w.listening(seed) == nil {
+				w.start(seed, []string{p.machine})
 			}
 		}
 	}
@@ -152,19 +138,17 @@ func (w *world) reviveSeeds() {
 
 func (w *world) settle() {
 	for deadline := time.Now().Add(2 * time.Minute); !w.isSettled() && time.Now().Before(deadline); {
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 	}
 }
 
 // isSettled reports whether waiting longer is pointless: every node runs, and no write is missing without an excuse.
 func (w *world) isSettled() bool {
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	isUnexcused := func(wr *write) bool { return w.excuse(wr) == "" }
 	return !slices.ContainsFunc(w.processes, (*process).isUnready) && !slices.ContainsFunc(w.lostWrites(), isUnexcused)
 }
 
-// lostWrites returns the writes that no running node shows. The caller holds mu.
+// lostWrites returns the writes that no running node shows.
 func (w *world) lostWrites() []*write {
 	running := w.where((*process).isRunning)
 	return slices.DeleteFunc(slices.Clone(w.writes), func(wr *write) bool {
@@ -172,7 +156,7 @@ func (w *world) lostWrites() []*write {
 	})
 }
 
-// excuse returns why the loss of a write breaks no promise, or "". The caller holds mu.
+// excuse returns why the loss of a write breaks no promise, or "".
 func (w *world) excuse(wr *write) outcome {
 	holders := w.where(func(p *process) bool { return slices.Contains(p.held, wr) })
 	if len(holders) == 0 {
@@ -197,7 +181,7 @@ func (w *world) excuse(wr *write) outcome {
 
 // knows reports whether the address of q is a seed of p, or has been that of a member.
 func (p *process) knows(q *process) bool {
-	return p.met[q.address] || slices.Contains(p.seeds, q.address)
+	return p.met[q.address] || slices.Contains(p.seeds, q.machine)
 }
 
 // outlives reports whether p was running during the whole Close of q.
@@ -207,31 +191,20 @@ func (p *process) outlives(q *process) bool {
 
 // stopAll stops the cluster as the end of a test does. After a run without faults, no Close may report a loss.
 func (w *world) stopAll(r *rand.Rand, mustBeQuiet bool) {
-	w.logf("the run ends")
+	w.Log("the run ends")
 	all := w.running()
 	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	isConcurrent := oneIn(r, 2)
-	var wg sync.WaitGroup
-	for _, p := range all {
-		wg.Go(func() { w.stop(p, byClose) })
-		if !isConcurrent {
-			wg.Wait()
+	stop := func(p *process) { w.stop(p, byClose) }
+	if oneIn(r, 2) {
+		nodetest.Together(w.Sim, all, stop)
+	} else {
+		for _, p := range all {
+			stop(p)
 		}
 	}
-	wg.Wait()
-
-	w.mu.Lock()
 	for _, p := range all {
 		if mustBeQuiet && p.closeErr != nil {
-			w.failf("the whole cluster stops, but Close of %s returned: %v", p.address, p.closeErr)
+			w.Errorf("the whole cluster stops, but Close of %s returned: %v", p.machine, p.closeErr)
 		}
-	}
-	for _, p := range w.processes {
-		p.cancel()
-	}
-	w.mu.Unlock()
-	w.tasks.Wait()
-	for _, p := range w.running() {
-		w.stop(p, byClose)
 	}
 }

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // A layout is a way to choose the seeds.
@@ -35,10 +35,8 @@ type plan struct {
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 func oneIn(r *rand.Rand, n int) bool           { return r.IntN(n) == 0 }
 
-func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
-
-// fork returns a source for another goroutine.
-func fork(r *rand.Rand) *rand.Rand { return newRand(r.Uint64()) }
+// fork returns a source for another goroutine, whose draws then do not depend on the timing of the others.
+func fork(r *rand.Rand) *rand.Rand { return rand.New(rand.NewPCG(r.Uint64(), 0)) }
 
 func newPlan(r *rand.Rand) plan {
 	const ms = time.Millisecond
@@ -81,7 +79,7 @@ func (u *update) play(r *rand.Rand) bool {
 	}
 	for _, i := range order {
 		u.slots[i] = u.launch(r, addresses[i], u.seedsOf(i, addresses))
-		time.Sleep(min(u.pause(r), 10*time.Second))
+		u.RunFor(min(u.pause(r), 10*time.Second))
 	}
 	for _, p := range u.slots {
 		if !u.await(p) {
@@ -138,7 +136,7 @@ func (u *update) launch(r *rand.Rand, address string, seeds []string) *process {
 
 // disturb writes, and perhaps partitions the cluster, between two replacements.
 func (u *update) disturb(r *rand.Rand, addresses []string) {
-	time.Sleep(u.pause(r))
+	u.RunFor(u.pause(r))
 	if u.hasCuts && oneIn(r, 3) {
 		side := slices.Clone(addresses)
 		r.Shuffle(len(side), func(i, j int) { side[i], side[j] = side[j], side[i] })
@@ -147,13 +145,11 @@ func (u *update) disturb(r *rand.Rand, addresses []string) {
 	for range r.IntN(3) {
 		u.write(pick(r, u.slots...), oneIn(r, 4))
 	}
-	time.Sleep(u.pause(r))
+	u.RunFor(u.pause(r))
 }
 
 // replaceAll replaces the processes of the slots concurrently, and updates addresses.
 func (u *update) replaceAll(r *rand.Rand, slots []int, addresses []string, generation int) bool {
-	var wg sync.WaitGroup
-	var hasStalled atomic.Bool
 	before := slices.Clone(addresses)
 	for _, i := range slots {
 		if r.IntN(100) < u.moves {
@@ -161,29 +157,13 @@ func (u *update) replaceAll(r *rand.Rand, slots []int, addresses []string, gener
 		}
 	}
 	// In an outage, the old processes all stop, and the new ones can at first reach only each other.
-	var stopped *sync.WaitGroup
-	var isolate func()
-	if u.hasCuts && len(slots) > 1 && oneIn(r, 2) {
-		stopped = new(sync.WaitGroup)
-		stopped.Add(len(slots))
-		var side []string
-		for _, i := range slots {
-			side = append(side, addresses[i])
-		}
-		length := outage(r)
-		isolate = sync.OnceFunc(func() { u.cut(length, side...) })
-	}
-	between := func() {
-		if stopped != nil {
-			stopped.Done()
-			stopped.Wait()
-			isolate()
-		}
-	}
+	isOutage := u.hasCuts && len(slots) > 1 && oneIn(r, 2)
+	var side []string
+	var replacements []replacement
 	for _, i := range slots {
 		old, r := u.slots[i], fork(r)
-		hasMoved := addresses[i] != old.address
-		startsFirst := hasMoved && stopped == nil && !oneIn(r, 3)
+		hasMoved := addresses[i] != old.machine
+		startsFirst := hasMoved && !isOutage && !oneIn(r, 3)
 		seeds := u.seedsOf(i, addresses)
 		if startsFirst {
 			seeds = u.seedsOf(i, before)
@@ -197,18 +177,26 @@ func (u *update) replaceAll(r *rand.Rand, slots []int, addresses []string, gener
 			slices.Sort(seeds)
 			seeds = slices.Compact(seeds)
 		}
-		wg.Go(func() {
-			if !u.replace(r, i, addresses[i], seeds, startsFirst, between) {
-				hasStalled.Store(true)
-			}
-		})
+		side, replacements = append(side, addresses[i]), append(replacements, u.newReplacement(r, i, addresses[i], seeds, startsFirst))
 	}
-	wg.Wait()
-	return !hasStalled.Load()
+	if isOutage {
+		nodetest.Together(u.Sim, replacements, func(steps replacement) { steps.first() })
+		u.cut(outage(r), side...)
+	}
+	hasStalled := false
+	nodetest.Together(u.Sim, replacements, func(steps replacement) {
+		if !isOutage && !steps.first() || !steps.second() {
+			hasStalled = true
+		}
+	})
+	return !hasStalled
 }
 
-// replace replaces the process of one slot, and calls between after the first of the two steps.
-func (u *update) replace(r *rand.Rand, slot int, address string, seeds []string, startsFirst bool, between func()) bool {
+// A replacement consists of a stop and a start, in either order. A step reports false if it has given up waiting for Start.
+type replacement struct{ first, second func() bool }
+
+// newReplacement returns the steps that replace the process of one slot.
+func (u *update) newReplacement(r *rand.Rand, slot int, address string, seeds []string, startsFirst bool) replacement {
 	old := u.slots[slot]
 	start := func() bool {
 		u.slots[slot] = u.launch(r, address, seeds)
@@ -235,13 +223,16 @@ func (u *update) replace(r *rand.Rand, slot int, address string, seeds []string,
 	if startsFirst {
 		first, second = start, stop
 	}
-	if oneIn(r, 2) {
-		time.Sleep(u.pause(r))
+	return replacement{
+		first: func() bool {
+			if oneIn(r, 2) {
+				u.RunFor(u.pause(r))
+			}
+			return first()
+		},
+		second: func() bool {
+			u.RunFor(u.pause(r))
+			return second()
+		},
 	}
-	if !first() {
-		return false
-	}
-	between()
-	time.Sleep(u.pause(r))
-	return second()
 }

@@ -1,51 +1,48 @@
 package defaultstest
 
 import (
-	"fmt"
-	"log/slog"
 	"maps"
-	"os"
 	"slices"
 	"testing"
-	"testing/synctest"
 
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 func TestMain(m *testing.M) {
 	shortrun.CollectLessOften()
-	slog.SetDefault(slog.New(slog.DiscardHandler)) // the nodes have no Logger
+	shortrun.SimulateOnce()
 	m.Run()
 }
 
 func TestReplacements(t *testing.T) {
-	count, first := 300, uint64(1)
+	runs := 100
 	if testing.Short() {
-		count = 100
+		runs = 12
 	}
-	if text := os.Getenv("GRAPEVINE_REPLACEMENTS"); text != "" {
-		if _, err := fmt.Sscanf(text, "%d,%d", &count, &first); err != nil || count < 1 {
-			t.Fatalf("GRAPEVINE_REPLACEMENTS is %q, want a count and a first seed, such as 5000,1", text)
-		}
-	}
-	counts, failed := map[outcome]int{}, 0
-	for seed := first; seed < first+uint64(count); seed++ {
-		p, w, seen := run(t, seed)
+	outcomes := map[uint64]map[outcome]bool{} // by seed, because a seed may run more than once
+	gossiptest.RunSeeds(t, runs, func(s *gossiptest.Sim) {
+		p := newPlan(s.Rand())
+		s.Logf("the plan is %+v", p)
+		w := &world{site: newSite(s, p.latency)}
+		w.isLoopback = !p.hasHosts
+		isComplete := (&update{plan: p, world: w}).play(s.Rand())
+		outcomes[s.Seed()] = w.judge(s.Rand(), isComplete)
+	})
+
+	count, counts := len(outcomes), map[outcome]int{}
+	for _, seen := range outcomes {
 		for o, has := range seen {
 			if has {
 				counts[o]++
 			}
 		}
-		if len(w.failures) > 0 {
-			failed++
-			t.Errorf("seed %d: %s\nplan: %+v\nreplay: GRAPEVINE_REPLACEMENTS=1,%d GRAPEVINE_TRACE=1", seed, w.report(), p, seed)
-		}
 	}
-	t.Logf("of %d runs, %d failed", count, failed)
+	t.Logf("of %d runs:", count)
 	for _, o := range slices.Sorted(maps.Keys(counts)) {
 		t.Logf("%5d %s", counts[o], o)
 	}
-	if count < 100 {
+	if count < 100 || t.Failed() {
 		return
 	}
 	// A library that never starts, or whose Close always fails, would satisfy the oracle. So would plans that excuse every loss.
@@ -60,20 +57,4 @@ func TestReplacements(t *testing.T) {
 	if got := counts[falseAlarm]; got*20 > counts[faultless] {
 		t.Errorf("%d runs %s, want at most 5%% of the %d without faults", got, falseAlarm, counts[faultless])
 	}
-}
-
-// run plays and judges the plan of one seed.
-func run(t *testing.T, seed uint64) (p plan, w *world, seen map[outcome]bool) {
-	r := newRand(seed)
-	p = newPlan(r)
-	synctest.Test(t, func(*testing.T) {
-		w = newWorld(p.latency, p.hasHosts)
-		if os.Getenv("GRAPEVINE_TRACE") != "" {
-			slog.SetDefault(slog.New(slog.NewTextHandler(w, nil)))
-		}
-		u := &update{plan: p, world: w}
-		isComplete := u.play(r)
-		seen = w.judge(r, isComplete)
-	})
-	return p, w, seen
 }

@@ -2,33 +2,28 @@ package defaultstest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
-	"github.com/grapevine-go/grapevine/gossiptest/memnet"
-	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// A process is one call of Start, and the node that it returns.
+// A process is what the oracle knows of one call of Start. A time is zero until its event has happened.
 type process struct {
-	address string
-	seeds   []string
-	began   time.Time
-	cancel  context.CancelFunc // interrupts Start
-	started chan struct{}      // closed when Start has returned
+	*nodeProcess
+	machine, address string
+	seeds            []string // the names of machines
 
-	// The world's mutex guards the remaining fields. A time is zero until its event has happened.
-	node                      *grapevine.Node // nil unless Start has succeeded
-	running, stopping, exited time.Time
-	hasCrashed                bool
-	closeErr                  error
-	met                       map[string]bool // the addresses of the other nodes that it has listed as members
-	held                      []*write        // the writes that the node showed when it stopped
+	node                             *grapevine.Node // nil unless Start has succeeded
+	began, running, stopping, exited time.Time
+	hasCrashed                       bool
+	closeErr                         error
+	met                              map[string]bool // the addresses of the other nodes that it has listed as members
+	held                             []*write        // the writes that the node showed when it stopped
 }
 
 func (p *process) isStarting() bool { return p.node == nil && p.exited.IsZero() }
@@ -52,206 +47,6 @@ type write struct {
 	isSuperseded bool // a Delete of the key has been called
 }
 
-// A world is a network with its processes, and a record of what they did. It is safe for concurrent use.
-type world struct {
-	net      *memnet.Network
-	hasHosts bool // each node has a machine of its own
-	began    time.Time
-	tasks    sync.WaitGroup // the calls of Start, the watches of members, and the faults that have yet to end
-
-	mu        sync.Mutex // guards the remaining fields
-	processes []*process
-	writes    []*write
-	keys      int
-	cuts      map[*[]string]bool // the sets of addresses that are cut off from all others
-	healed    time.Time          // when the last cut ends
-	hadFault  bool
-	failures  []string
-
-	stepsMu sync.Mutex // guards steps
-	steps   []string
-}
-
-func newWorld(latency time.Duration, hasHosts bool) *world {
-	return &world{net: memnet.New(nil, &memnet.Options{Latency: latency}), hasHosts: hasHosts, began: time.Now(), cuts: map[*[]string]bool{}}
-}
-
-func addr(name string) transport.Addr { return transport.MakeAddr("mem", name) }
-
-// A hostTransport renames the network, because a node takes the addresses of "mem" for those of its own machine.
-type hostTransport struct{ transport.Transport }
-
-func (t hostTransport) Addr() transport.Addr {
-	return transport.MakeAddr("lan", t.Transport.Addr().String())
-}
-
-func (t hostTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	return t.Transport.Dial(ctx, addr(to.String()))
-}
-
-func (w *world) logf(format string, args ...any) {
-	w.stepsMu.Lock()
-	defer w.stepsMu.Unlock()
-	w.steps = append(w.steps, fmt.Sprintf("%9.3fs ", time.Since(w.began).Seconds())+fmt.Sprintf(format, args...))
-}
-
-// Write adds a log record to the steps.
-func (w *world) Write(record []byte) (int, error) {
-	w.logf("    %s", strings.TrimSpace(string(record)))
-	return len(record), nil
-}
-
-// failf records a broken promise. The caller holds mu.
-func (w *world) failf(format string, args ...any) {
-	w.failures = append(w.failures, fmt.Sprintf(format, args...))
-}
-
-// report returns the broken promises and the steps. No process may be starting or stopping.
-func (w *world) report() string {
-	return strings.Join(w.failures, "; ") + "\n" + strings.Join(w.steps, "\n")
-}
-
-// where returns the processes that satisfy f. The caller holds mu.
-func (w *world) where(f func(*process) bool) []*process {
-	return slices.DeleteFunc(slices.Clone(w.processes), func(p *process) bool { return !f(p) })
-}
-
-func (w *world) running() []*process {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.where((*process).isRunning)
-}
-
-// start calls Start in the background. As in the README, its context has no deadline.
-func (w *world) start(address string, seeds []string) *process {
-	ctx, cancel := context.WithCancel(context.Background())
-	p := &process{address: address, seeds: seeds, began: time.Now(), cancel: cancel, started: make(chan struct{}), met: map[string]bool{}}
-	cfg := grapevine.Config{Cluster: "demo", Transport: w.net.Listen(address)}
-	if w.hasHosts {
-		cfg.Transport = hostTransport{cfg.Transport}
-	}
-	for _, seed := range seeds {
-		cfg.Seeds = append(cfg.Seeds, cfg.Transport.Addr().Network()+":"+seed)
-	}
-	w.logf("%s starts with the seeds %v", address, seeds)
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.processes = append(w.processes, p)
-	w.tasks.Go(func() {
-		defer close(p.started)
-		node, err := grapevine.Start(ctx, cfg)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if err != nil {
-			p.exited = time.Now()
-			if ctx.Err() == nil {
-				w.failf("Start of %s failed: %v", address, err)
-			}
-			return
-		}
-		p.node, p.running = node, time.Now()
-		w.logf("%s runs, and has %v", address, keysOf(p))
-		w.checkStart(p)
-		changes := node.WatchMembers(ctx)
-		w.tasks.Go(func() {
-			for e := range changes {
-				w.mu.Lock()
-				if e.Member.Address != address {
-					p.met[e.Member.Address] = true
-				}
-				w.mu.Unlock()
-			}
-		})
-	})
-	return p
-}
-
-func keysOf(p *process) []string { return slices.Sorted(maps.Keys(maps.Collect(p.node.Infos("k")))) }
-
-// await reports whether Start has succeeded. It gives up once the network has been whole for two minutes.
-func (w *world) await(p *process) bool {
-	const patience = 2 * time.Minute
-	for wait := patience; wait > 0; {
-		select {
-		case <-p.started:
-			return p.node != nil
-		case <-time.After(wait):
-		}
-		w.mu.Lock()
-		wait = time.Until(w.healed.Add(patience))
-		w.mu.Unlock()
-	}
-	return false
-}
-
-// An ending is a way in which a process ends.
-type ending int
-
-const (
-	byClose ending = iota
-	byKill
-	byPowerLoss
-)
-
-// stop ends a running process, and returns once its address is free.
-func (w *world) stop(p *process, how ending) {
-	w.mu.Lock()
-	p.stopping, p.hasCrashed = time.Now(), how != byClose
-	w.hadFault = w.hadFault || p.hasCrashed
-	w.logf("%s %s, and has %v", p.address, [...]string{"closes", "is killed", "loses power"}[how], keysOf(p))
-	switch how {
-	case byKill:
-		w.net.Crash(addr(p.address))
-	case byPowerLoss:
-		w.net.Silence(addr(p.address))
-	}
-	known := slices.Clone(w.writes)
-	w.mu.Unlock()
-
-	err := p.node.Close()
-
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	p.exited = p.stopping
-	if !p.hasCrashed {
-		p.exited, p.closeErr, known = time.Now(), err, slices.Clone(w.writes)
-		w.logf("%s has closed with %v: %v", p.address, keysOf(p), err)
-	}
-	// A stopped node still answers reads, so this includes what it has received during Close.
-	p.held = slices.DeleteFunc(known, func(wr *write) bool { return !p.shows(wr) })
-}
-
-// write puts a new key on a running process, or deletes the first key that the process has.
-func (w *world) write(p *process, isDelete bool) {
-	w.mu.Lock()
-	w.keys++
-	wr := &write{key: fmt.Sprint("k", w.keys)}
-	if isDelete {
-		i := slices.IndexFunc(w.writes, func(old *write) bool { return !old.isDelete && !old.isSuperseded && p.shows(old) })
-		if i >= 0 {
-			w.writes[i].isSuperseded = true
-			wr = &write{key: w.writes[i].key, isDelete: true}
-		}
-	}
-	w.mu.Unlock()
-
-	var err error
-	if wr.isDelete {
-		err = p.node.Delete(context.Background(), wr.key, nil)
-	} else {
-		err = p.node.Put(context.Background(), wr.key, []byte("hello"), nil)
-	}
-
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.logf("%s accepts %v: %v", p.address, wr, err)
-	if err != nil {
-		w.failf("%s refused %v: %v", p.address, wr, err)
-		return
-	}
-	w.writes = append(w.writes, wr)
-}
-
 func (wr *write) String() string {
 	if wr.isDelete {
 		return "the deletion of " + wr.key
@@ -259,36 +54,138 @@ func (wr *write) String() string {
 	return wr.key
 }
 
-// cut separates the addresses from all others for d. Cuts may overlap.
-func (w *world) cut(d time.Duration, side ...string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.logf("%v is cut off for %v", side, d)
-	w.hadFault, w.cuts[&side] = true, true
-	if end := time.Now().Add(d); end.After(w.healed) {
-		w.healed = end
+// A world has the steps of a run, and records what they did. It needs no lock, because the simulator runs one goroutine at a time.
+type world struct {
+	*site
+	processes []*process
+	writes    []*write
+	keys      int
+	healed    time.Duration // when the last cut ends
+	hadFault  bool
+}
+
+// where returns the processes that satisfy f.
+func (w *world) where(f func(*process) bool) []*process {
+	return slices.DeleteFunc(slices.Clone(w.processes), func(p *process) bool { return !f(p) })
+}
+
+func (w *world) running() []*process { return w.where((*process).isRunning) }
+
+// start calls Start in the background. As in the README, its context has no deadline.
+func (w *world) start(machine string, seeds []string) *process {
+	p := &process{machine: machine, address: w.address(machine), seeds: seeds, began: time.Now(), met: map[string]bool{}}
+	cfg := grapevine.Config{Cluster: "demo", Seeds: w.addresses(seeds...)}
+	w.Logf("%s starts at %s with the seeds %v", machine, p.address, seeds)
+	w.processes = append(w.processes, p)
+	p.nodeProcess = w.Launch(p.address, func(ctx context.Context, h *gossiptest.Host) (*grapevine.Node, error) {
+		cfg.Host = h
+		node, err := grapevine.Start(ctx, cfg)
+		switch {
+		case ctx.Err() != nil: // the run has ended
+		case err != nil:
+			p.exited = time.Now()
+			w.Errorf("Start of %s failed: %v", machine, err)
+		default:
+			p.node, p.running = node, time.Now()
+			w.Logf("%s runs, and has %v", machine, keysOf(p))
+			w.checkStart(p)
+			w.followMembers(p)
+		}
+		return node, err
+	})
+	return p
+}
+
+// followMembers keeps p.met up to date until the node stops.
+func (w *world) followMembers(p *process) {
+	changes := p.node.WatchMembers(w.Context())
+	go func() {
+		for e := range changes {
+			if !p.hasCrashed && e.Member.Address != p.address {
+				p.met[e.Member.Address] = true
+			}
+		}
+	}()
+}
+
+func keysOf(p *process) []string { return slices.Sorted(maps.Keys(maps.Collect(p.node.Infos("k")))) }
+
+// await reports whether Start has succeeded. It gives up once the network has been whole for two minutes.
+func (w *world) await(p *process) bool {
+	const patience = 2 * time.Minute
+	for wait := patience; wait > 0; wait = w.healed + patience - w.Now() {
+		if _, err := p.Wait(wait); !errors.Is(err, gossiptest.ErrStarting) {
+			return err == nil
+		}
 	}
-	w.applyCuts()
-	w.tasks.Go(func() {
-		time.Sleep(d)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		delete(w.cuts, &side)
-		w.applyCuts()
+	return false
+}
+
+// An ending is a way in which a process ends.
+type ending string
+
+const (
+	byClose     ending = "closes"
+	byKill      ending = "is killed"
+	byPowerLoss ending = "loses power"
+)
+
+// stop ends a running process. If shrinking omits a crash, the process closes instead.
+func (w *world) stop(p *process, how ending) {
+	noteHeld := func() {
+		p.held = slices.DeleteFunc(slices.Clone(w.writes), func(wr *write) bool { return !p.shows(wr) })
+	}
+	p.stopping = time.Now()
+	if how != byClose {
+		w.Do(fmt.Sprintf("%s %s, and has %v", p.machine, how, keysOf(p)), func() {
+			noteHeld()
+			p.exited, p.hasCrashed, w.hadFault = p.stopping, true, true
+			if how == byKill {
+				p.Crash()
+			} else {
+				w.PowerOff(p.address)
+			}
+		})
+	}
+	if p.hasCrashed {
+		return
+	}
+	w.Logf("%s closes, and has %v", p.machine, keysOf(p))
+	p.closeErr = p.Stop()
+	p.exited = time.Now()
+	noteHeld() // a stopped node still answers reads, so this includes what it has received during Close
+	w.Logf("%s has closed with %v: %v", p.machine, keysOf(p), p.closeErr)
+}
+
+// write puts a new key on a running process, or deletes the first key that the process has.
+func (w *world) write(p *process, isDelete bool) {
+	w.keys++
+	wr := &write{key: fmt.Sprint("k", w.keys)}
+	i := slices.IndexFunc(w.writes, func(old *write) bool { return isDelete && !old.isDelete && !old.isSuperseded && p.shows(old) })
+	if i >= 0 {
+		wr = &write{key: w.writes[i].key, isDelete: true}
+	}
+	w.Do(fmt.Sprintf("%s writes %v", p.machine, wr), func() {
+		var err error
+		if wr.isDelete {
+			w.writes[i].isSuperseded = true
+			err = p.node.Delete(w.Context(), wr.key, nil)
+		} else {
+			err = p.node.Put(w.Context(), wr.key, []byte("hello"), nil)
+		}
+		if err != nil {
+			w.Errorf("%s refused %v: %v", p.machine, wr, err)
+			return
+		}
+		w.writes = append(w.writes, wr)
 	})
 }
 
-// applyCuts groups the addresses that are on the same side of every cut. The caller holds mu.
-func (w *world) applyCuts() {
-	sides := map[string]string{}
-	for side := range w.cuts {
-		for _, address := range *side {
-			sides[address] += fmt.Sprintf("%p ", side)
-		}
-	}
-	groups := map[string][]transport.Addr{}
-	for address, key := range sides {
-		groups[key] = append(groups[key], addr(address))
-	}
-	w.net.Partition(slices.Collect(maps.Values(groups))...)
+// cut separates the machines from all others for d. Cuts may overlap.
+func (w *world) cut(d time.Duration, side ...string) {
+	addresses := w.addresses(side...)
+	w.Do(fmt.Sprintf("%v is cut off for %v", side, d), func() {
+		w.hadFault, w.healed = true, max(w.healed, w.Now()+d)
+		w.At(w.Now()+d, w.Partition(addresses...))
+	})
 }
