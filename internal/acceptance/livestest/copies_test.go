@@ -12,7 +12,7 @@ import (
 )
 
 func (f *fleet) copyDisk(i int) storage.Store {
-	ctx, disk, copied := f.t.Context(), f.specs[i].disk, new(storage.Memory)
+	ctx, disk, copied := f.Context(), f.specs[i].disk, new(storage.Memory)
 	keys, err := disk.List(ctx, "")
 	f.must(err)
 	for _, key := range keys {
@@ -30,33 +30,33 @@ func TestCopiedStoreWithOtherSeeds(t *testing.T) {
 		f.stop(0)
 		f.specs[0].ip, f.specs[0].Seeds = ip(50), []string{ip(51)}
 		f.ordered(0)
-		time.Sleep(2 * time.Minute)
+		f.RunFor(2 * time.Minute)
 		if got := f.pods[1].Status().Links; len(f.pods[0].Status().Links) != 0 || len(got) != 1 {
-			f.t.Errorf("the copy has the links %v, want none", f.pods[0].Status().Links)
+			f.Errorf("the copy has the links %v, want none", f.pods[0].Status().Links)
 		}
 	})
 }
 
 // The copy keeps the descriptors of the original's members. They must not lead it there once it has stored peers of its own.
 func TestPreparedCopyRestarts(t *testing.T) {
-	for name, change := range map[string]func(*spec){"bootstrapped": bootstrapped, "not bootstrapped": func(*spec) {}} {
+	for name, change := range inOrder(map[string]func(*spec){"bootstrapped": bootstrapped, "not bootstrapped": func(*spec) {}}) {
 		live(t, fixed, name, func(f *fleet) {
 			f.found()
 			f.stop(0)
 			staging := spec{Name: "web-0", Seeds: []string{ip(50)}, ip: ip(50), disk: f.copyDisk(0)}
-			f.must(staging.disk.Delete(f.t.Context(), "gossip.peers"))
+			f.must(staging.disk.Delete(f.Context(), "gossip.peers"))
 			first := staging
 			change(&first)
 			copied, other := f.launch(first), f.launch(spec{Name: "other", Seeds: staging.Seeds, ip: ip(51)})
-			time.Sleep(2 * time.Second)
+			f.RunFor(2 * time.Second)
 			copied.kill()
 			other.kill()
 			other.vanish()
 
 			copied = f.start(staging)
-			time.Sleep(time.Minute)
+			f.RunFor(time.Minute)
 			if links := copied.Status().Links; len(links) != 0 {
-				f.t.Errorf("the copy has the links %v, want none", links)
+				f.Errorf("the copy has the links %v, want none", links)
 			}
 		})
 	}
@@ -72,13 +72,13 @@ func TestPreparedCopyWaits(t *testing.T) {
 				staging := spec{Name: f.specs[i].Name, Seeds: []string{ip(50), ip(51)}, ip: ip(50 + i)}
 				if i == 0 || isPeerCopied {
 					staging.disk = f.copyDisk(i)
-					f.must(staging.disk.Delete(f.t.Context(), "gossip.peers"))
+					f.must(staging.disk.Delete(f.Context(), "gossip.peers"))
 				}
 				f.launch(staging)
 			}
-			time.Sleep(time.Minute)
+			f.RunFor(time.Minute)
 			if links := f.pods[2].Status().Links; len(links) != 0 {
-				f.t.Errorf("the original cluster has the links %v, want none", links)
+				f.Errorf("the original cluster has the links %v, want none", links)
 			}
 		})
 	}
@@ -95,27 +95,27 @@ func TestCopyOfRunningNodeStops(t *testing.T) {
 				f.stop(1)
 				staging := spec{Name: name, Seeds: seeds, ip: ip(50), disk: f.copyDisk(1)}
 				f.ordered(1)
-				time.Sleep(time.Minute)
+				f.RunFor(time.Minute)
 
 				for range 2 { // its supervisor starts it again
 					p := f.launch(staging)
-					time.Sleep(10 * time.Second)
+					f.RunFor(10 * time.Second)
 					p.wait(patience)
 					err := p.err
 					if err == nil {
-						if err := p.Put(f.t.Context(), token, []byte("test"), nil); !errors.Is(err, gossip.ErrStopped) {
-							f.t.Errorf("Put on the copy = %v, want ErrStopped", err)
+						if err := p.Put(f.Context(), token, []byte("test"), nil); !errors.Is(err, gossip.ErrStopped) {
+							f.Errorf("Put on the copy = %v, want ErrStopped", err)
 						}
 						err = p.Close()
 					}
 					if !errors.Is(err, gossip.ErrDuplicateNodeID) || !strings.Contains(err.Error(), "delete gossip.peers") {
-						f.t.Errorf("the copy has ended with %v, want ErrDuplicateNodeID with advice", err)
+						f.Errorf("the copy has ended with %v, want ErrDuplicateNodeID with advice", err)
 					}
 				}
-				time.Sleep(time.Minute)
+				f.RunFor(time.Minute)
 				for i, p := range f.pods {
 					if got := p.get(token); got != "valid" || !p.isReady() {
-						f.t.Errorf("node %d has the token %q, and CheckReady is %v, want production unharmed", i, got, p.whyNotReady())
+						f.Errorf("node %d has the token %q, and CheckReady is %v, want production unharmed", i, got, p.whyNotReady())
 					}
 				}
 			})
@@ -135,7 +135,7 @@ func TestRollingChangeOfSeeds(t *testing.T) {
 				f.revoke(1)
 			}
 			updated = append(updated, f.specs[i].ip)
-			f.dns.Set("new.test", updated...)
+			f.SetDNS("new.test", updated...)
 			f.specs[i].Seeds = []string{"new.test"}
 			f.ordered(i)
 		}

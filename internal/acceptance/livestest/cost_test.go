@@ -14,21 +14,21 @@ func TestStartBesideReadyPeer(t *testing.T) {
 		latency time.Duration
 		before  time.Duration // measured with commit fde4714c, which has neither rule U11 nor rule U13
 	}
-	for _, tt := range sample(2, []row{
+	for _, tt := range []row{
 		{kind: first, latency: 10 * time.Millisecond, before: 120 * time.Millisecond},
 		{kind: service, latency: 300 * time.Millisecond, before: 2 * time.Second},
 		{kind: service, latency: 150 * time.Millisecond, before: time.Second},
 		{kind: service, latency: 10 * time.Millisecond, before: 120 * time.Millisecond},
 		{kind: service, latency: time.Millisecond, before: 102 * time.Millisecond},
 		{kind: fixed, latency: 10 * time.Millisecond, before: 120 * time.Millisecond},
-	}...) {
-		for name, change := range map[string]func(*spec){"Start": func(*spec) {}, "gossip.New": bare} {
+	} {
+		for name, change := range inOrder(map[string]func(*spec){"Start": func(*spec) {}, "gossip.New": bare}) {
 			liveWith(t, 4, tt.kind, fmt.Sprint(name, ", latency ", tt.latency), func(f *fleet) {
 				f.change(change)
-				f.network.SetLatency(tt.latency)
+				f.setLatency(tt.latency)
 				f.parallel(0, 1, 2)
 				f.pods[0].put(token, "valid", nil)
-				time.Sleep(10 * time.Second)
+				f.RunFor(10 * time.Second)
 				check := func(i int) {
 					f.ordered(i)
 					limit := tt.before + max(tt.before/10, 20*time.Millisecond)
@@ -36,12 +36,12 @@ func TestStartBesideReadyPeer(t *testing.T) {
 						limit = time.Second
 					}
 					if took := f.pods[i].took; took > limit {
-						f.t.Errorf("the start of node %d took %v, want at most %v", i, took, limit)
+						f.Errorf("the start of node %d took %v, want at most %v", i, took, limit)
 					}
 				}
 				check(3)
 				for i := range 4 {
-					time.Sleep(2 * time.Second)
+					f.RunFor(2 * time.Second)
 					f.stop(i)
 					check(i)
 				}

@@ -4,11 +4,12 @@ package livestest
 
 import (
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -56,11 +57,21 @@ func live(t *testing.T, kind seeding, name string, body func(f *fleet)) {
 // liveWith is like live for any number of nodes up to 60.
 func liveWith(t *testing.T, size int, kind seeding, name string, body func(f *fleet)) {
 	t.Helper()
+	isRun := isSampled(t)
 	t.Run(string(kind)+": "+name, func(t *testing.T) {
-		onSite(t, func(s *site) {
-			f := &fleet{site: s, kind: kind, pods: make([]*pod, size), addresses: 70}
-			s.addService("gossip.test", kind == readyDNS)
-			s.dns.Set("hosts.test", ip(1), ip(2), ip(3))
+		if !isRun {
+			t.Skip("needs GRAPEVINE_FULL=1: the life is not in the sample")
+		}
+		gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+			if isFull() {
+				s.SkipCheck() // the sample shows that lives are reproducible, so they need not all run twice
+			}
+			f := &fleet{site: newSite(s), kind: kind, pods: make([]*pod, size), addresses: 70}
+			f.addService("gossip.test", kind == readyDNS)
+			f.SetDNS("hosts.test", ip(1), ip(2), ip(3))
+			if kind == broker {
+				f.broker = gossiptest.NewBroker(s)
+			}
 			for i := range size {
 				f.specs = append(f.specs, f.newSpec(i, fmt.Sprint("web-", i)))
 			}
@@ -79,10 +90,9 @@ func (f *fleet) newSpec(i int, name string) spec {
 		s.Seeds = []string{podName(0), podName(1), podName(2)}
 	case fixed:
 		s.Seeds = []string{ip(1), ip(2), ip(3)}
-		f.addMachine(s.ip)
+		f.PowerOn(s.ip)
 	case loopback:
 		s.ip, s.Seeds = fmt.Sprint("127.0.0.", i+1), []string{"127.0.0.1", "127.0.0.2", "127.0.0.3"}
-		f.addMachine(s.ip)
 	case first:
 		if i > 0 {
 			s.Seeds = []string{ip(1)}
@@ -94,7 +104,7 @@ func (f *fleet) newSpec(i int, name string) spec {
 			s.Seeds = append(s.Seeds, ip(n+1))
 		}
 	case broker:
-		s.Seeds, s.isOnBroker = []string{"broker:*"}, true
+		s.Seeds = []string{"broker:*"}
 	}
 	return s
 }
@@ -128,7 +138,7 @@ func (f *fleet) begin(nodes ...int) {
 		if f.kind == service || f.kind == names || f.kind == readyDNS {
 			f.addresses++
 			f.specs[i].ip = ip(f.addresses)
-			f.dns.Set(podName(i), f.specs[i].ip)
+			f.SetDNS(podName(i), f.specs[i].ip)
 		}
 		f.pods[i] = f.launch(f.specs[i])
 	}
@@ -136,7 +146,7 @@ func (f *fleet) begin(nodes ...int) {
 
 // await requires that the nodes become ready, and have the right entries at that moment.
 func (f *fleet) await(nodes ...int) {
-	f.t.Helper()
+	f.Helper()
 	f.observe(patience, nodes)
 	for _, i := range nodes {
 		f.pods[i].mustBeReady(0)
@@ -146,10 +156,10 @@ func (f *fleet) await(nodes ...int) {
 
 // watch lets d pass. The nodes need not become ready meanwhile, but must have the right entries if they do.
 func (f *fleet) watch(d time.Duration, nodes ...int) {
-	f.t.Helper()
-	end := time.Now().Add(d)
+	f.Helper()
+	end := f.Now() + d
 	f.observe(d, nodes)
-	time.Sleep(time.Until(end))
+	f.RunFor(end - f.Now())
 	for _, i := range nodes {
 		f.inspect(i)
 	}
@@ -157,17 +167,10 @@ func (f *fleet) watch(d time.Duration, nodes ...int) {
 
 // observe inspects each node at the moment at which its start ends. It returns when all starts have ended, or after d.
 func (f *fleet) observe(d time.Duration, nodes []int) {
-	var wg sync.WaitGroup
-	var mu sync.Mutex
-	for _, i := range nodes {
-		wg.Go(func() {
-			f.pods[i].wait(d)
-			mu.Lock()
-			defer mu.Unlock()
-			f.inspect(i)
-		})
-	}
-	wg.Wait()
+	nodetest.Together(f.Sim, nodes, func(i int) {
+		f.pods[i].wait(d)
+		f.inspect(i)
+	})
 }
 
 // inspect fails the test if the node is ready and serves the revoked token; see fleet.mayBeStale.
@@ -179,22 +182,22 @@ func (f *fleet) inspect(i int) {
 	f.wasStale = true
 	switch saysSo := p.Status().Partitioned; {
 	case !f.mayBeStale:
-		f.t.Errorf("node %d was ready after %v and has the revoked token (Partitioned is %v), want it to wait", i, p.took, saysSo)
+		f.Errorf("node %d was ready after %v and has the revoked token (Partitioned is %v), want it to wait", i, p.took, saysSo)
 	case !saysSo:
-		f.t.Errorf("node %d was ready after %v and has the revoked token, but Partitioned is false, want true", i, p.took)
+		f.Errorf("node %d was ready after %v and has the revoked token, but Partitioned is false, want true", i, p.took)
 	}
 }
 
 // parallel starts the nodes together, and waits until they are ready.
 func (f *fleet) parallel(nodes ...int) {
-	f.t.Helper()
+	f.Helper()
 	f.begin(nodes...)
 	f.await(nodes...)
 }
 
 // ordered starts each node once the previous one is ready.
 func (f *fleet) ordered(nodes ...int) {
-	f.t.Helper()
+	f.Helper()
 	for _, i := range nodes {
 		f.parallel(i)
 	}
@@ -202,7 +205,7 @@ func (f *fleet) ordered(nodes ...int) {
 
 // found starts all nodes for the first time, and gives them the token.
 func (f *fleet) found() {
-	f.t.Helper()
+	f.Helper()
 	if f.kind == readyDNS || f.kind == subnet || f.kind == broker { // the manual asks for one bootstrap
 		bootstrapped(&f.specs[0])
 		f.ordered(f.all()...)
@@ -211,40 +214,36 @@ func (f *fleet) found() {
 		f.parallel(f.all()...)
 	}
 	f.pods[0].put(token, "valid", nil)
-	time.Sleep(20 * time.Second)
+	f.RunFor(20 * time.Second)
 	f.longest = 0
 }
 
 // revoke deletes the token on a node.
 func (f *fleet) revoke(i int) {
-	f.t.Helper()
-	f.must(f.pods[i].Delete(f.t.Context(), token, nil))
+	f.Helper()
+	f.must(f.pods[i].Delete(f.Context(), token, nil))
 	f.isRevoked = true
-	time.Sleep(5 * time.Second)
+	f.RunFor(5 * time.Second)
 }
 
 // end calls how concurrently for the nodes, and then removes them from DNS and, depending on the seeding, removes their machines.
 func (f *fleet) end(how func(*pod), nodes ...int) {
-	var wg sync.WaitGroup
-	for _, i := range nodes {
-		wg.Go(func() {
-			how(f.pods[i])
-			f.pods[i].noteGone()
-			if f.kind != fixed && f.kind != loopback {
-				f.dns.Set(podName(i))
-				f.pods[i].vanish()
-			}
-		})
-	}
-	wg.Wait()
-	time.Sleep(3 * time.Second)
+	nodetest.Together(f.Sim, nodes, func(i int) {
+		how(f.pods[i])
+		f.pods[i].noteGone()
+		if f.kind != fixed && f.kind != loopback {
+			f.SetDNS(podName(i))
+			f.pods[i].vanish()
+		}
+	})
+	f.RunFor(3 * time.Second)
 }
 
 // crash kills the nodes together.
 func (f *fleet) crash(nodes ...int) { f.end((*pod).kill, nodes...) }
 
 // together shuts the nodes down together, and ignores what they report.
-func (f *fleet) together(nodes ...int) { f.end(func(p *pod) { p.shutdown() }, nodes...) }
+func (f *fleet) together(nodes ...int) { f.end((*pod).shutdown, nodes...) }
 
 // stop shuts the nodes down one at a time, and ignores what they report.
 func (f *fleet) stop(nodes ...int) {

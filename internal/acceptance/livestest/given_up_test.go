@@ -6,16 +6,15 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/nodeview"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 const gaveUp = "members of its previous run have not answered"
 
 func (f *fleet) wantPartitioned(want bool, nodes ...int) {
-	f.t.Helper()
+	f.Helper()
 	for _, i := range nodes {
 		if got := f.pods[i].Status().Partitioned; got != want {
-			f.t.Errorf("node %d: Partitioned = %v, want %v", i, got, want)
+			f.Errorf("node %d: Partitioned = %v, want %v", i, got, want)
 		}
 	}
 }
@@ -33,10 +32,9 @@ func TestGivingUp(t *testing.T) {
 		{name: "Bootstrap on the new node", end: func(f *fleet) { f.must(f.pods[3].Bootstrap()) }},
 		{name: "the member is forgotten", end: func(f *fleet) { f.must(nodeview.Of(f.pods[1].Gossip).Forget(f.pods[2].GetNodeID())) }},
 		{name: "three hours pass", end: func(f *fleet) {
-			nodetest.SkipIfShort(f.t, "simulates three hours")
-			time.Sleep(175 * time.Minute)
+			f.RunFor(175 * time.Minute)
 			f.wantPartitioned(true, 0, 1, 3)
-			time.Sleep(5 * time.Minute)
+			f.RunFor(5 * time.Minute)
 		}},
 	} {
 		liveWith(t, 4, first, tt.name, func(f *fleet) {
@@ -44,24 +42,24 @@ func TestGivingUp(t *testing.T) {
 				f.change(tt.change)
 			}
 			f.parallel(0, 1, 2)
-			time.Sleep(20 * time.Second)
+			f.RunFor(20 * time.Second)
 			f.crash(0, 1, 2)
 			f.ordered(0, 1, 3)
 			for range 2 {
 				f.wantPartitioned(true, 0, 1, 3)
-				time.Sleep(30 * time.Second)
+				f.RunFor(30 * time.Second)
 			}
 			for i, want := range map[int]int{0: 1, 1: 1, 3: 0} {
 				if got := f.pods[i].log.Count(gaveUp); got != want {
-					f.t.Errorf("node %d has logged %d warnings of missing members, want %d", i, got, want)
+					f.Errorf("node %d has logged %d warnings of missing members, want %d", i, got, want)
 				}
 			}
 			if log := f.pods[1].log.String(); !strings.Contains(log, "missing=web-2 ") {
-				f.t.Errorf("the log of node 1 does not name web-2 as the missing member:\n%s", log)
+				f.Errorf("the log of node 1 does not name web-2 as the missing member:\n%s", log)
 			}
 
 			tt.end(f)
-			time.Sleep(2 * time.Second)
+			f.RunFor(2 * time.Second)
 			f.wantPartitioned(false, 0, 1, 3)
 		})
 	}
@@ -69,27 +67,27 @@ func TestGivingUp(t *testing.T) {
 
 // The new node misses no member itself. Losing its links for a moment must not make it vouch for the others.
 func TestGivingUpOutlastsLinks(t *testing.T) {
-	for name, disturb := range map[string]func(f *fleet){
+	for name, disturb := range inOrder(map[string]func(f *fleet){
 		"the new node is cut off": func(f *fleet) {
 			f.pods[2].cut()
-			time.Sleep(2 * time.Second)
+			f.RunFor(2 * time.Second)
 			f.pods[2].heal()
 		},
 		"its peer restarts": func(f *fleet) {
 			f.stop(0)
 			f.ordered(0)
 		},
-	} {
+	}) {
 		live(t, first, name, func(f *fleet) {
 			f.parallel(0, 1)
-			time.Sleep(20 * time.Second)
+			f.RunFor(20 * time.Second)
 			f.crash(0, 1)
 			f.ordered(0, 2)
 			disturb(f)
-			time.Sleep(time.Minute)
+			f.RunFor(time.Minute)
 			f.wantPartitioned(true, 0, 2)
 			f.ordered(1)
-			time.Sleep(2 * time.Second)
+			f.RunFor(2 * time.Second)
 			f.wantPartitioned(false, 0, 1, 2)
 		})
 	}
@@ -114,16 +112,16 @@ func TestWaitIsExplained(t *testing.T) {
 		f.powerLoss()
 		f.begin(0)
 		for _, want := range []string{"(web-1, web-2)", "(web-2)"} {
-			time.Sleep(8 * time.Second)
+			f.RunFor(8 * time.Second)
 			err := f.pods[0].whyNotReady()
 			if err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "25 s") {
-				f.t.Errorf("CheckReady = %v, want an error with the length of the wait and the members %s", err, want)
+				f.Errorf("CheckReady = %v, want an error with the length of the wait and the members %s", err, want)
 			}
-			if f.pods[1].isGone.Load() {
+			if f.pods[1].isGone {
 				f.begin(1)
 			}
 		}
-		f.must(f.pods[0].early.Load().Bootstrap())
+		f.must(f.pods[0].Bootstrap())
 		f.pods[0].mustBeReady(2 * time.Second)
 		f.wantConfirmed(0)
 	})

@@ -20,7 +20,7 @@ func stale(t *testing.T, kind seeding, name string, body func(f *fleet)) {
 		f.mayBeStale = true
 		body(f)
 		if !f.wasStale {
-			f.t.Error("no node was ready with the revoked token, want one that has given up")
+			f.Error("no node was ready with the revoked token, want one that has given up")
 		}
 	})
 }
@@ -34,7 +34,7 @@ func (f *fleet) missRevocation() {
 
 // late starts node 0, which has no network for d.
 func (f *fleet) late(d time.Duration) {
-	f.t.Helper()
+	f.Helper()
 	f.beginCutOff(d)
 	f.pods[0].heal()
 	f.await(0)
@@ -42,7 +42,7 @@ func (f *fleet) late(d time.Duration) {
 
 // beginCutOff starts node 0 without a network, and watches it for d.
 func (f *fleet) beginCutOff(d time.Duration) {
-	f.t.Helper()
+	f.Helper()
 	f.specs[0].isCutOff = true
 	f.begin(0)
 	f.specs[0].isCutOff = false
@@ -51,7 +51,7 @@ func (f *fleet) beginCutOff(d time.Duration) {
 
 // staleFirst stops the cluster so that only its last node lacks the token. It then starts the early nodes d before the others.
 func (f *fleet) staleFirst(d time.Duration, early ...int) {
-	f.t.Helper()
+	f.Helper()
 	last := len(f.pods) - 1
 	f.found()
 	f.stop(f.all()[:last]...)
@@ -64,20 +64,20 @@ func (f *fleet) staleFirst(d time.Duration, early ...int) {
 
 // wantRecovery requires that, a minute later, no node has the revoked token or reports Status.Partitioned.
 func (f *fleet) wantRecovery(nodes ...int) {
-	f.t.Helper()
-	time.Sleep(time.Minute)
+	f.Helper()
+	f.RunFor(time.Minute)
 	for _, i := range nodes {
 		p := f.pods[i]
 		p.mustBeReady(0)
 		if f.isRevoked && p.get(token) != "" || p.Status().Partitioned {
-			f.t.Errorf("node %d has the token %q and Partitioned is %v, want it to have recovered", i, p.get(token), p.Status().Partitioned)
+			f.Errorf("node %d has the token %q and Partitioned is %v, want it to have recovered", i, p.get(token), p.Status().Partitioned)
 		}
 	}
 }
 
 // TestLateNetwork checks that a node is never ready with the token if its network is at most 22 s late.
 func TestLateNetwork(t *testing.T) {
-	for _, seconds := range sample(1, 22, 21, 20, 18, 15, 12, 8, 5, 2) {
+	for _, seconds := range []int{22, 21, 20, 18, 15, 12, 8, 5, 2} {
 		d := time.Duration(seconds) * time.Second
 		for _, kind := range []seeding{service, names, fixed, first, subnet} {
 			live(t, kind, fmt.Sprint("cut off for ", d), func(f *fleet) {
@@ -88,8 +88,7 @@ func TestLateNetwork(t *testing.T) {
 		}
 		live(t, hosts, fmt.Sprint("DNS and the network are late by ", d), func(f *fleet) {
 			f.missRevocation()
-			f.isDNSDown.Store(true)
-			time.AfterFunc(d, func() { f.isDNSDown.Store(false) })
+			f.failDNS(d)
 			f.late(d)
 		})
 		live(t, first, fmt.Sprint("gossip.New, cut off for ", d), func(f *fleet) {
@@ -103,9 +102,9 @@ func TestLateNetwork(t *testing.T) {
 
 // wantConfirmed requires that the node has neither warned of missing members, nor reports Status.Partitioned.
 func (f *fleet) wantConfirmed(i int) {
-	f.t.Helper()
+	f.Helper()
 	if p := f.pods[i]; p.Status().Partitioned || p.log.Count(gaveUp) > 0 {
-		f.t.Errorf("node %d: Partitioned is %v, with %d warnings of missing members, want neither", i, p.Status().Partitioned, p.log.Count(gaveUp))
+		f.Errorf("node %d: Partitioned is %v, with %d warnings of missing members, want neither", i, p.Status().Partitioned, p.log.Count(gaveUp))
 	}
 }
 
@@ -121,7 +120,7 @@ func (f *fleet) rejected(d time.Duration) {
 
 func TestThirtyNodes(t *testing.T) {
 	const size = 30
-	nodetest.SkipIfShort(t, "each life takes a second")
+	skipUnlessFull(t, "each life takes seconds")
 	for _, kind := range []seeding{first, service, fixed} {
 		for _, d := range []time.Duration{5 * time.Second, 15 * time.Second, 20 * time.Second, 22 * time.Second} {
 			liveWith(t, size, kind, fmt.Sprint("cut off for ", d), func(f *fleet) {
@@ -138,9 +137,9 @@ func TestThirtyNodes(t *testing.T) {
 			f.powerLoss()
 			f.parallel(f.all()...)
 			if f.longest > searched {
-				f.t.Errorf("the longest start took %v, want at most %v", f.longest, searched)
+				f.Errorf("the longest start took %v, want at most %v", f.longest, searched)
 			}
-			time.Sleep(time.Second)
+			f.RunFor(time.Second)
 			for _, i := range f.all() {
 				f.wantConfirmed(i)
 			}
@@ -152,14 +151,14 @@ func TestThirtyNodes(t *testing.T) {
 func TestNewNodesSurroundAStaleOne(t *testing.T) {
 	liveWith(t, 12, hosts, "its peer is 20 s late", func(f *fleet) {
 		f.change(func(s *spec) { s.Configure = func(c *gossip.Config) { c.MaxPeers = 3 } })
-		f.dns.Set("hosts.test", ip(1), ip(2))
+		f.SetDNS("hosts.test", ip(1), ip(2))
 		f.parallel(0, 1)
 		f.pods[0].put(token, "valid", nil)
-		time.Sleep(10 * time.Second)
+		f.RunFor(10 * time.Second)
 		f.stop(0)
 		f.revoke(1)
 		f.stop(1)
-		f.dns.Set("hosts.test", ip(9), ip(10), ip(11), ip(12)) // a stale seed would hold the new nodes back under rule U10
+		f.SetDNS("hosts.test", ip(9), ip(10), ip(11), ip(12)) // a stale seed would hold the new nodes back under rule U10
 		early := slices.Delete(f.all(), 1, 2)
 		f.begin(early...)
 		f.watch(20*time.Second, early...)
@@ -170,15 +169,16 @@ func TestNewNodesSurroundAStaleOne(t *testing.T) {
 
 // The only member that still runs is no seed, and most of the nodes have had no link to it.
 func TestSurvivorIsNoFormerPeer(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates an hour")
 	const size = 14
 	liveWith(t, size, first, "each of the others returns alone", func(f *fleet) {
 		f.found()
-		time.Sleep(time.Minute)
+		f.RunFor(time.Minute)
 		others := f.all()[:size-1]
 		f.crash(others...)
 		f.revoke(size - 1)
-		for _, i := range sample(6, others...) {
-			time.Sleep(5 * time.Minute) // the survivor backs off
+		for _, i := range others {
+			f.RunFor(5 * time.Minute) // the survivor backs off
 			f.ordered(i)
 			f.crash(i)
 		}
@@ -198,14 +198,14 @@ func TestMoreHazards(t *testing.T) {
 			f.await(0, 1)
 		})
 	}
-	for _, kind := range sample(1, service, names, fixed, first) {
+	for _, kind := range []seeding{service, names, fixed, first} {
 		live(t, kind, "the stale disk starts 10 s early", func(f *fleet) {
 			f.staleFirst(10*time.Second, 0)
 			f.await(0, 1, 2)
 		})
 	}
 	live(t, hosts, "a bootstrapped dial-only node meets a hub whose peer is late", func(f *fleet) {
-		f.dns.Set("hosts.test", ip(1), ip(2))
+		f.SetDNS("hosts.test", ip(1), ip(2))
 		f.specs[2].DialOnly = true
 		f.found()
 		f.stop(2, 0)
@@ -249,7 +249,7 @@ func TestMoreHazards(t *testing.T) {
 		f.late(delay)
 	})
 	live(t, first, "the first node has its own DNS name as seed, and is cut off", func(f *fleet) {
-		f.dns.Set("first.test", ip(1))
+		f.SetDNS("first.test", ip(1))
 		f.specs[0].Seeds = []string{"first.test"}
 		f.missRevocation()
 		f.late(delay)
@@ -257,7 +257,7 @@ func TestMoreHazards(t *testing.T) {
 	live(t, first, "has waited in vain before, met the others since, and is cut off", func(f *fleet) {
 		f.powerLoss()
 		f.ordered(0, 1, 2)
-		time.Sleep(20 * time.Second)
+		f.RunFor(20 * time.Second)
 		f.stop(0)
 		f.revoke(1)
 		f.late(delay)
@@ -288,7 +288,7 @@ func (f *fleet) leaveChain() {
 func (f *fleet) crashBesideNewcomer() {
 	f.ordered(0)
 	f.pods[0].put(token, "valid", stored)
-	time.Sleep(10 * time.Second)
+	f.RunFor(10 * time.Second)
 	f.ordered(1)
 	f.crash(0)
 	f.revoke(1)
@@ -296,7 +296,7 @@ func (f *fleet) crashBesideNewcomer() {
 
 // TestStrictNodes has long partitions, which a node that waits for all of its seeds must outlast.
 func TestStrictNodes(t *testing.T) {
-	for name, change := range map[string]func(*spec){"WaitReady": strict, "gossip.New": bare} {
+	for name, change := range inOrder(map[string]func(*spec){"WaitReady": strict, "gossip.New": bare}) {
 		live(t, fixed, name+", cut off for 3 min", func(f *fleet) {
 			f.change(change)
 			f.missRevocation()
@@ -307,13 +307,13 @@ func TestStrictNodes(t *testing.T) {
 
 // TestHazards has long absences of the newer replica, which then returns.
 func TestHazards(t *testing.T) {
-	for _, kind := range sample(1, service, names, fixed, first) {
+	for _, kind := range []seeding{service, names, fixed, first} {
 		stale(t, kind, "cut off for 3 min", func(f *fleet) {
 			f.missRevocation()
 			f.late(3 * time.Minute)
 			f.wantRecovery(0, 1, 2)
 		})
-		for _, d := range sample(1, 30*time.Second, 3*time.Minute) {
+		for _, d := range []time.Duration{30 * time.Second, 3 * time.Minute} {
 			stale(t, kind, fmt.Sprint("the stale disk starts early by ", d), func(f *fleet) {
 				f.staleFirst(d, 0)
 				f.wantRecovery(0, 1, 2)
@@ -352,7 +352,7 @@ func TestHarderHazards(t *testing.T) {
 		f.ordered(1)
 		f.pods[1].put(token, "valid", stored)
 		f.ordered(0)
-		time.Sleep(1500 * time.Millisecond)
+		f.RunFor(1500 * time.Millisecond)
 		f.crash(0)
 		f.revoke(1)
 		f.beginCutOff(long)
@@ -405,7 +405,7 @@ func TestHarderHazards(t *testing.T) {
 		f.beginCutOff(long)
 	})
 	stale(t, fixed, "is ended by Stop, as are the others", func(f *fleet) {
-		stop := func(p *pod) { p.Stop(f.t.Context()) }
+		stop := func(p *pod) { p.Stop(f.Context()) }
 		f.found()
 		f.end(stop, 0)
 		f.revoke(1)
@@ -428,18 +428,21 @@ func TestHarderHazards(t *testing.T) {
 		f.wasStale = false
 		f.beginCutOff(2 * time.Second)
 	})
+}
+
+func TestHazardsOfHours(t *testing.T) {
+	skipUnlessFull(t, "each life takes four hours")
+	const long = time.Minute
 	stale(t, fixed, "is cut off for four hours, and then restarts", func(f *fleet) {
-		nodetest.SkipIfShort(f.t, "simulates four hours")
 		f.found()
 		f.pods[0].cut()
 		f.revoke(1)
 		f.stop(1, 2)
-		time.Sleep(4 * time.Hour)
+		f.RunFor(4 * time.Hour)
 		f.stop(0)
 		f.beginCutOff(long)
 	})
 	stale(t, fixed, "waits for four hours, and is restarted", func(f *fleet) {
-		nodetest.SkipIfShort(f.t, "simulates four hours")
 		f.missRevocation()
 		f.stop(1, 2)
 		f.beginCutOff(4 * time.Hour)

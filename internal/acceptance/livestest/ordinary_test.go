@@ -17,19 +17,11 @@ func ordinary(t *testing.T, kind seeding, name string, limit time.Duration, body
 	t.Helper()
 	live(t, kind, name, func(f *fleet) {
 		body(f)
-		f.t.Logf("the longest start took %v", f.longest)
+		f.Logf("the longest start took %v", f.longest)
 		if f.longest > limit {
-			f.t.Errorf("the longest start took %v, want at most %v", f.longest, limit)
+			f.Errorf("the longest start took %v, want at most %v", f.longest, limit)
 		}
 	})
-}
-
-// sample returns all values, or the first n under -short.
-func sample[T any](n int, values ...T) []T {
-	if testing.Short() {
-		return values[:n]
-	}
-	return values
 }
 
 // powerLoss founds the cluster, and crashes all of its nodes.
@@ -39,7 +31,7 @@ func (f *fleet) powerLoss() {
 }
 
 func TestOrdinaryLives(t *testing.T) {
-	for _, kind := range sample(2, first, loopback, service, names, fixed) {
+	for _, kind := range []seeding{first, loopback, service, names, fixed} {
 		absent := waited
 		if kind == loopback { // a refusal on the node's own machine ends the wait
 			absent = searched
@@ -70,7 +62,7 @@ func TestOrdinaryLives(t *testing.T) {
 			f.parallel(0, 1, 2)
 		})
 	}
-	for _, kind := range sample(1, service, fixed, first) {
+	for _, kind := range []seeding{service, fixed, first} {
 		ordinary(t, kind, "rolling restart", prompt, func(f *fleet) {
 			f.found()
 			for i := range 3 {
@@ -111,7 +103,7 @@ func TestOrdinaryLives(t *testing.T) {
 		f.ordered(0)
 		f.pods[0].put(token, "valid", stored)
 		f.stop(0)
-		f.isDNSDown.Store(true)
+		f.failDNS(forever)
 		f.ordered(0)
 	})
 	ordinary(t, service, "no disks, scale from zero", prompt, func(f *fleet) {
@@ -164,7 +156,7 @@ func TestMoreOrdinaryLives(t *testing.T) {
 			f.found()
 			f.stop(2)
 			f.pods[2].vanish()
-			time.Sleep(time.Minute)
+			f.RunFor(time.Minute)
 			f.crash(0, 1)
 			f.parallel(0, 1)
 		})
@@ -179,7 +171,7 @@ func TestMoreOrdinaryLives(t *testing.T) {
 	})
 	ordinary(t, hosts, "DNS is down, power loss, up together", searched, func(f *fleet) {
 		f.powerLoss()
-		f.isDNSDown.Store(true)
+		f.failDNS(forever)
 		f.parallel(0, 1, 2)
 	})
 	ordinary(t, first, "a dial-only node reboots offline", waited, func(f *fleet) {
@@ -195,7 +187,7 @@ func TestMoreOrdinaryLives(t *testing.T) {
 			f.stop(2)
 			f.crash(1)
 			for i := range 3 {
-				time.Sleep(2 * time.Minute)
+				f.RunFor(2 * time.Minute)
 				f.stop(0)
 				f.ordered(0)
 				if i == 0 {
@@ -211,12 +203,12 @@ func TestMoreOrdinaryLives(t *testing.T) {
 	}
 	ordinary(t, service, "power loss, a supervisor kills each start after 12 s", 45*time.Second, func(f *fleet) {
 		f.powerLoss()
-		began := time.Now()
-		for f.begin(0); !f.pods[0].wait(12*time.Second) && time.Since(began) < patience; f.begin(0) {
+		began := f.Now()
+		for f.begin(0); !f.pods[0].wait(12*time.Second) && f.Now()-began < patience; f.begin(0) {
 			f.crash(0)
 		}
 		f.await(0)
-		f.longest = time.Since(began) // of all attempts together
+		f.longest = f.Now() - began // of all attempts together
 	})
 	ordinary(t, first, "Bootstrap at every start, power loss, up in order", prompt, func(f *fleet) {
 		f.change(bootstrapped)

@@ -1,19 +1,17 @@
 package livestest
 
-// This file starts and ends one process.
+// This file describes one process, and records how its start has ended.
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -22,220 +20,226 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// A spec describes one process. The site sets the Cluster, Transport, Logger and Store of its Config.
+// A spec describes one process. The site sets the Cluster, Host, Logger and Store of its Config.
 type spec struct {
 	grapevine.Config
 	ip         string
-	disk       storage.Store   // nil means none
-	rate       int             // bytes per second that the process receives on each link; 0 means unlimited
-	deadline   time.Duration   // of the context of Start; 0 means none
-	ctx        context.Context // the parent of that context; nil means the background
-	isCutOff   bool            // its dials, and those to it, time out
-	isRejected bool            // a firewall or a sidecar refuses its dials, and those to it
-	isOnBroker bool            // its links pass through a message broker
-	isBare     bool            // it calls gossip.New instead of grapevine.Start
+	disk       storage.Store // nil means none
+	rate       int           // bytes per second of the machine's line; 0 means unlimited
+	deadline   time.Duration // of the context of Start; 0 means none
+	shift      time.Duration // the offset of the clock on which that deadline is stated
+	isCutOff   bool          // its dials, and those to it, time out
+	isRejected bool          // a firewall or a sidecar refuses its dials, and those to it
+	isBare     bool          // it calls gossip.New instead of grapevine.Start
+
+	wrap func(transport.Transport) transport.Transport // nil means that the node uses the transport of its machine
 }
 
 // A pod is one process with one node.
 type pod struct {
+	*grapevine.Node // set even before the node is ready; of a bare node, only the methods of Gossip work
+
 	site     *site
+	process  *gossiptest.Process[gossiptest.App]
 	name, ip string
-	rate     int
 	log      nodetest.Log // warnings and errors
-	began    time.Time
-	cancel   context.CancelFunc             // cancels the context of the start
-	early    atomic.Pointer[grapevine.Node] // the node, even before it is ready
+	heals    []func()     // end the faults of its network
+	isGone   bool         // no service lists it
+	stopRun  func() error // the result of Gossip.Start for a bare node, and otherwise nil
 
-	isCutOff, isRejected, isKilled, isGone atomic.Bool
-
-	mu    sync.Mutex // guards links
-	links []transport.Link
-
-	returned        chan struct{} // closed when the start has ended, and the remaining fields are set
-	*grapevine.Node               // of a bare node, only the methods of Gossip work
-	stopRun         func() error  // the result of Gossip.Start for a bare node, and otherwise nil
-	err             error
-	took            time.Duration
+	hasReturned bool // the start has ended, and the remaining fields are set
+	err         error
+	took        time.Duration
 }
 
-// launch starts a process in the background. It first kills any earlier process at the same address.
+// launch starts a process in the background. It replaces any earlier process at the same address, and ends the faults of that one.
 func (s *site) launch(sp spec) *pod {
-	s.t.Helper()
-	if old := s.machines[sp.ip]; old != nil {
-		old.kill()
+	for _, old := range s.launched {
+		if old.ip == sp.ip {
+			old.isGone = true
+			old.heal()
+		}
 	}
-	p := &pod{site: s, name: sp.Name, ip: sp.ip, rate: sp.rate, began: time.Now(), returned: make(chan struct{})}
-	p.isCutOff.Store(sp.isCutOff)
-	p.isRejected.Store(sp.isRejected)
-	ctx := cmp.Or(sp.ctx, context.Background())
-	if sp.deadline > 0 {
-		ctx, p.cancel = context.WithTimeout(ctx, sp.deadline)
-	} else {
-		ctx, p.cancel = context.WithCancel(ctx)
+	p := &pod{site: s, name: sp.Name, ip: sp.ip}
+	s.launched = append(s.launched, p)
+	s.updateServices()
+	if sp.isCutOff {
+		p.heals = append(p.heals, s.Partition(p.ip))
 	}
+	if sp.isRejected {
+		p.reject()
+	}
+	if sp.rate > 0 {
+		s.Faults(fault.Fault{Kind: fault.HostRate, Nodes: []int{s.Index(p.ip)}, Amount: float64(sp.rate), At: s.Now(), For: forever})
+	}
+	if sp.Clock != nil {
+		s.SkipCheck() // the simulator does not schedule a node that has another clock
+	}
+	p.process = s.Launch(p.ip, func(ctx context.Context, h *gossiptest.Host) (gossiptest.App, error) {
+		began := s.Now()
+		app, err := p.start(ctx, h, sp)
+		if ctx.Err() == nil {
+			p.hasReturned, p.err, p.took = true, err, s.Now()-began
+			s.updateServices()
+		}
+		return app, err
+	})
+	return p
+}
 
+// start is the beginning of the main function of the process.
+func (p *pod) start(ctx context.Context, h *gossiptest.Host, sp spec) (_ gossiptest.App, err error) {
+	if sp.deadline > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, sp.deadline)
+		defer cancel()
+		ctx = shiftedDeadline{ctx, sp.shift}
+	}
 	cfg := sp.Config
-	cfg.Cluster, cfg.Logger, cfg.Configure = "shop", p.log.Logger(slog.LevelWarn), nodetest.Seeder(s.t, sp.Configure)
-	if sp.isOnBroker {
-		t, err := msgtransport.Listen(ctx, transport.MakeAddr("broker", sp.Name), msgtransport.Broker{Connect: p.connect},
-			&streamtransport.Options{AllowPlaintext: true})
-		s.must(err)
-		cfg.Transport = t
-	} else {
-		cfg.Transport = p.listen()
-	}
-	if sp.disk != nil {
-		cfg.Store = p.mount(sp.disk)
-	}
+	cfg.Cluster, cfg.Host, cfg.Logger, cfg.Store = "shop", h, p.log.Logger(slog.LevelWarn), sp.disk
 	cfg.Setup = func(n *grapevine.Node) error {
-		p.early.Store(n)
+		p.Node = n
 		if sp.Setup == nil {
 			return nil
 		}
 		return sp.Setup(n)
 	}
-
-	s.mu.Lock()
-	s.machines[sp.ip], s.pods = p, append(s.pods, p)
-	s.mu.Unlock()
-	s.updateServices()
-	go func() {
-		if sp.isBare {
-			p.Node, p.err = p.assemble(ctx, cfg)
-		} else {
-			p.Node, p.err = grapevine.Start(ctx, cfg)
-		}
-		p.took = time.Since(p.began)
-		close(p.returned)
-		s.updateServices()
-	}()
-	return p
-}
-
-// mount returns a store that writes to disk until the process is killed.
-func (p *pod) mount(disk storage.Store) storage.Store {
-	errKilled := errors.New("the process has been killed")
-	return &gossipfake.Store{
-		Base: disk,
-		PutFunc: func(ctx context.Context, key string, value []byte) error {
-			if p.isKilled.Load() {
-				return errKilled
-			}
-			return disk.Put(ctx, key, value)
-		},
-		DeleteFunc: func(ctx context.Context, key string) error {
-			if p.isKilled.Load() {
-				return errKilled
-			}
-			return disk.Delete(ctx, key)
-		},
-	}
-}
-
-// assemble starts a node with gossip.New, and waits until it is ready.
-func (p *pod) assemble(ctx context.Context, cfg grapevine.Config) (*grapevine.Node, error) {
-	c := gossip.Config{
-		ClusterID: cfg.Cluster, Name: cfg.Name, DialOnly: cfg.DialOnly,
-		Transport: cfg.Transport, Store: cfg.Store, Clock: cfg.Clock, Logger: cfg.Logger,
-	}
-	for _, seed := range cfg.Seeds {
-		r, err := resolver.Parse(seed + ":7946")
+	switch {
+	case sp.isBare:
+		return p.assemble(ctx, cfg)
+	case sp.wrap != nil:
+		cfg.Transport = sp.wrap(h.Transport())
+	case p.site.broker != nil:
+		cfg.Transport, err = msgtransport.Listen(ctx, transport.MakeAddr("broker", sp.Name), p.site.broker.Adapter(h),
+			&streamtransport.Options{AllowPlaintext: true})
 		if err != nil {
 			return nil, err
 		}
-		c.Resolvers = append(c.Resolvers, r)
 	}
+	return grapevine.Start(ctx, cfg)
+}
+
+// A shiftedDeadline is a context whose deadline is stated on a clock with the given offset.
+type shiftedDeadline struct {
+	context.Context
+	offset time.Duration
+}
+
+func (c shiftedDeadline) Deadline() (time.Time, bool) {
+	at, ok := c.Context.Deadline()
+	return at.Add(c.offset), ok
+}
+
+// assemble starts a node with gossip.New, and waits until it is ready.
+func (p *pod) assemble(ctx context.Context, cfg grapevine.Config) (_ gossiptest.App, err error) {
+	c := cfg.Host.Config()
+	c.ClusterID, c.Name, c.DialOnly, c.Logger, c.Store, c.KeepInfos = cfg.Cluster, cfg.Name, cfg.DialOnly, cfg.Logger, cfg.Store, nil
 	if c.Store != nil {
 		c.KeepInfos = []string{""}
 	}
-	cfg.Configure(&c)
+	if cfg.Clock != nil {
+		c.Clock = cfg.Clock
+	}
+	if c.Resolvers, err = resolver.ParseAll(cfg.Seeds, &resolver.Options{Port: grapevine.DefaultPort}); err != nil {
+		return nil, err
+	}
 	g, err := gossip.New(c)
 	if err != nil {
 		return nil, err
 	}
-	n := &grapevine.Node{Gossip: g}
-	if err := cfg.Setup(n); err != nil {
+	if err := cfg.Setup(&grapevine.Node{Gossip: g}); err != nil {
 		return nil, err
 	}
 	p.stopRun = g.Start(context.Background())
-	if err = g.WaitReady(ctx); err != nil {
+	if err := g.WaitReady(ctx); err != nil {
 		p.stopRun()
+		return nil, err
 	}
-	return n, err
+	return nodetest.Started{Gossip: g, StopRun: p.stopRun}, nil
 }
 
 // start launches a process, and fails the test unless its node is ready within two minutes.
 func (s *site) start(sp spec) *pod {
-	s.t.Helper()
+	s.Helper()
 	p := s.launch(sp)
 	p.mustBeReady(2 * time.Minute)
 	return p
 }
 
 func (p *pod) mustBeReady(within time.Duration) {
-	p.site.t.Helper()
-	if !p.wait(within) || p.err != nil {
-		p.site.t.Fatalf("%s at %s is not ready after %v, want it ready: %v", p.name, p.ip, time.Since(p.began), p.whyNotReady())
+	p.site.Helper()
+	if _, err := p.process.Wait(within); err != nil {
+		p.site.Fatalf("%s is not ready, want it ready: %v", p.name, err)
 	}
 }
 
 // wait reports whether the start ends within d.
 func (p *pod) wait(d time.Duration) bool {
-	select {
-	case <-p.returned:
-	case <-time.After(d):
-	}
-	return p.hasReturned()
+	_, err := p.process.Wait(d)
+	return !errors.Is(err, gossiptest.ErrStarting)
 }
 
-func (p *pod) hasReturned() bool { return nodetest.IsClosed(p.returned) }
-
-func (p *pod) isReady() bool { return p.hasReturned() && p.whyNotReady() == nil }
+func (p *pod) isReady() bool { return p.hasReturned && p.whyNotReady() == nil }
 
 // whyNotReady returns the error of the start, or else that of CheckReady.
 func (p *pod) whyNotReady() error {
-	if p.hasReturned() && p.err != nil {
+	if p.err != nil {
 		return p.err
 	}
-	return p.early.Load().CheckReady()
+	return p.CheckReady()
+}
+
+// cut closes the links of the pod, and makes all dials from and to it time out until heal is called.
+func (p *pod) cut() {
+	end := p.site.Reject(p.ip)
+	p.site.RunFor(p.site.latency) // both ends of each link notice, but no new dial has arrived yet
+	end()
+	p.heals = append(p.heals, p.site.Partition(p.ip))
+}
+
+// reject is like cut, but the dials are refused.
+func (p *pod) reject() { p.heals = append(p.heals, p.site.Reject(p.ip)) }
+
+// heal undoes cut, reject, spec.isCutOff and spec.isRejected.
+func (p *pod) heal() {
+	for _, end := range p.heals {
+		end()
+	}
 }
 
 // kill ends the process without a word to its peers. Its machine then refuses connections.
 func (p *pod) kill() {
-	if p.isKilled.Swap(true) {
-		return
-	}
-	p.site.network.Crash(transport.MakeAddr("mem", p.ip))
-	p.interrupt()
+	p.process.Crash()
+	p.noteGone()
 }
 
 // interrupt ends the process in good order, whether or not its start has ended.
 func (p *pod) interrupt() {
-	defer p.noteGone()
-	p.cancel()
-	<-p.returned
-	switch {
-	case p.stopRun != nil:
-		p.stopRun()
-	case p.err == nil:
-		p.Close()
-	}
+	p.process.Stop()
+	p.noteGone()
 }
 
-// shutdown ends a ready process as the manual recommends.
-func (p *pod) shutdown() error {
-	defer p.noteGone()
+// vanish removes the machine of a pod that has ended, so that its address is silent.
+func (p *pod) vanish() {
+	p.site.RunFor(p.site.latency) // lets its last frames arrive
+	p.site.PowerOff(p.ip)
+}
+
+// shutdown ends a ready process as the manual recommends, and ignores what it reports.
+func (p *pod) shutdown() {
+	defer p.interrupt()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	if p.stopRun != nil {
-		return errors.Join(p.Gossip.Shutdown(ctx), p.stopRun())
+		p.Gossip.Shutdown(ctx)
+	} else {
+		p.Shutdown(ctx)
 	}
-	return p.Shutdown(ctx)
 }
 
 // noteGone removes the pod from the services in DNS.
 func (p *pod) noteGone() {
-	p.isGone.Store(true)
+	p.isGone = true
 	p.site.updateServices()
 }
 
@@ -243,7 +247,7 @@ func (p *pod) noteGone() {
 var stored = &gossip.WriteOptions{Stored: true}
 
 func (p *pod) put(key, value string, opts *gossip.WriteOptions) {
-	p.site.t.Helper()
+	p.site.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	p.site.must(p.Put(ctx, key, []byte(value), opts))

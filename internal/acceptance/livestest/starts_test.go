@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -21,12 +22,12 @@ import (
 // The first node has a disk, and no seeds or only itself. The other node never stops, and is always in reach.
 func TestFirstNodeAsksItsFormerPeers(t *testing.T) {
 	for _, seeds := range [][]string{nil, {ip(1)}} {
-		for name, change := range map[string]func(*spec){"Start": func(*spec) {}, "WaitReady": strict, "gossip.New": bare} {
+		for name, change := range inOrder(map[string]func(*spec){"Start": func(*spec) {}, "WaitReady": strict, "gossip.New": bare}) {
 			liveWith(t, 2, first, fmt.Sprint(name, ", seeds ", seeds), func(f *fleet) {
 				f.change(change)
 				f.specs[0].Seeds = seeds
 				f.missRevocation()
-				time.Sleep(time.Minute)
+				f.RunFor(time.Minute)
 				f.ordered(0)
 				f.wantConfirmed(0)
 			})
@@ -42,7 +43,7 @@ func TestFirstNodeWithASlowDisk(t *testing.T) {
 		bootstrapped(&f.specs[1])
 		f.ordered(1)
 		f.revoke(1)
-		time.Sleep(time.Minute)
+		f.RunFor(time.Minute)
 		disk := f.specs[0].disk
 		f.specs[0].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
 			time.Sleep(1200 * time.Millisecond)
@@ -61,11 +62,11 @@ func TestBootstrapWhileTheFirstNodeCatchesUp(t *testing.T) {
 		}
 		f.specs[0].rate = 20_000
 		f.begin(0)
-		time.Sleep(2 * time.Second)
-		f.must(f.pods[0].early.Load().Bootstrap())
+		f.RunFor(2 * time.Second)
+		f.must(f.pods[0].Bootstrap())
 		f.await(0)
 		if last := fmt.Sprint("key:", keys-1); f.pods[0].get(last) == "" {
-			f.t.Errorf("the node was ready without %s, want it to finish catching up", last)
+			f.Errorf("the node was ready without %s, want it to finish catching up", last)
 		}
 	})
 }
@@ -73,19 +74,19 @@ func TestBootstrapWhileTheFirstNodeCatchesUp(t *testing.T) {
 // Both nodes crash during the first join of node 1. It returns first, and for half a minute the service lists no other pod.
 func TestHalfJoinedNodeReturnsFirst(t *testing.T) {
 	const rows = 600
-	for name, change := range map[string]func(*spec){"Start": func(*spec) {}, "WaitReady": strict} {
-		for _, after := range sample(1, 4*time.Second, 6*time.Second) {
+	for name, change := range inOrder(map[string]func(*spec){"Start": func(*spec) {}, "WaitReady": strict}) {
+		for _, after := range []time.Duration{4 * time.Second, 6 * time.Second} {
 			liveWith(t, 2, service, fmt.Sprint(name, ", killed after ", after), func(f *fleet) {
 				f.change(change)
 				f.ordered(0)
 				for i := range rows {
 					f.pods[0].put(fmt.Sprint("row:", i), strings.Repeat("x", 1000), nil)
 				}
-				time.Sleep(10 * time.Second)
+				f.RunFor(10 * time.Second)
 				f.specs[1].rate = 50_000
 				f.begin(1)
 				if f.pods[1].wait(after) {
-					f.t.Fatal("the first start has ended, want it to be interrupted")
+					f.Fatal("the first start has ended, want it to be interrupted")
 				}
 				f.crash(0, 1)
 
@@ -95,7 +96,7 @@ func TestHalfJoinedNodeReturnsFirst(t *testing.T) {
 				}
 				f.await(1)
 				if got := nodetest.CountInfos(f.pods[1].Gossip, "row:"); got != rows {
-					f.t.Errorf("the node is ready after %v with %d of %d rows, want it to wait for its former peer", f.pods[1].took, got, rows)
+					f.Errorf("the node is ready after %v with %d of %d rows, want it to wait for its former peer", f.pods[1].took, got, rows)
 				}
 			})
 		}
@@ -109,12 +110,19 @@ func TestNewNodeWaitsForItsSidecar(t *testing.T) {
 			liveWith(t, 2, first, fmt.Sprintf("DialOnly %v, late by %v", isDialOnly, d), func(f *fleet) {
 				f.ordered(0)
 				f.pods[0].put(token, "valid", nil)
-				f.addMachine("127.0.0.1")
-				time.AfterFunc(d, func() { f.forward("127.0.0.1", f.pods[0]) })
+				upAt, sidecar := f.Now()+d, transport.MakeAddr("tcp", "127.0.0.1:7946")
+				f.specs[1].wrap = func(base transport.Transport) transport.Transport {
+					return &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+						if to == sidecar && f.Now() >= upAt {
+							to = transport.MakeAddr("tcp", f.pods[0].Addr())
+						}
+						return base.Dial(ctx, to)
+					}}
+				}
 				f.specs[1].Seeds, f.specs[1].DialOnly = []string{"127.0.0.1"}, isDialOnly
 				f.ordered(1)
 				if got := f.pods[1].get(token); got != "valid" {
-					f.t.Errorf("the node is ready after %v with the token %q, want it to wait for its sidecar", f.pods[1].took, got)
+					f.Errorf("the node is ready after %v with the token %q, want it to wait for its sidecar", f.pods[1].took, got)
 				}
 			})
 		}
@@ -133,7 +141,7 @@ func TestFirstDayWithLoopbackSeeds(t *testing.T) {
 // A program writes as soon as its node is ready. If the write were dated by the node's wrong clock, it would beat later ones.
 func TestFirstWriteHasACorrectedTimestamp(t *testing.T) {
 	for _, offset := range []time.Duration{time.Hour, -time.Hour} {
-		for name, change := range map[string]func(*spec){"Start": func(*spec) {}, "gossip.New": bare} {
+		for name, change := range inOrder(map[string]func(*spec){"Start": func(*spec) {}, "gossip.New": bare}) {
 			live(t, fixed, fmt.Sprint(name, ", offset ", offset), func(f *fleet) {
 				f.specs[2].Clock = nodetest.AheadClock{By: offset}
 				change(&f.specs[2])
@@ -141,11 +149,11 @@ func TestFirstWriteHasACorrectedTimestamp(t *testing.T) {
 				f.ordered(0, 1, 2)
 				f.pods[2].put(token, "valid", nil)
 				now := time.Now()
-				time.Sleep(time.Second)
+				f.RunFor(time.Second)
 				e, err := f.pods[0].Explain(token)
 				f.must(err)
 				if off := e.Info.Stamp.Sub(now); off.Abs() > time.Second {
-					f.t.Errorf("the write is dated %v from the right time, want at most 1s", off)
+					f.Errorf("the write is dated %v from the right time, want at most 1s", off)
 				}
 			})
 		}
@@ -168,29 +176,16 @@ func TestDeadlineOfStart(t *testing.T) {
 		live(t, first, tt.name, func(f *fleet) {
 			f.change(func(s *spec) { s.Clock = nodetest.AheadClock{By: tt.offset} })
 			f.powerLoss()
-			ctx, cancel := context.WithTimeout(f.t.Context(), timeout)
-			defer cancel()
+			f.specs[0].deadline = timeout
 			if tt.isOnNodeClock {
-				ctx = shiftedDeadline{ctx, tt.offset}
+				f.specs[0].shift = tt.offset
 			}
-			f.specs[0].ctx = ctx
 			f.ordered(0)
 			if took, want := f.pods[0].took, timeout*5/6; (took - want).Abs() > 100*time.Millisecond {
-				f.t.Errorf("Start took %v, want %v", took, want)
+				f.Errorf("Start took %v, want %v", took, want)
 			}
 		})
 	}
-}
-
-// A shiftedDeadline is a context whose deadline is stated on a clock with the given offset.
-type shiftedDeadline struct {
-	context.Context
-	offset time.Duration
-}
-
-func (c shiftedDeadline) Deadline() (time.Time, bool) {
-	at, ok := c.Context.Deadline()
-	return at.Add(c.offset), ok
 }
 
 func TestSimulatedHostsStartOneAtATime(t *testing.T) {
@@ -201,6 +196,7 @@ func TestSimulatedHostsStartOneAtATime(t *testing.T) {
 		"Stop":     func(c *cluster, i int) { c.Stop(i) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "Crash")
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *grapevine.Node {
 					ctx, cancel := context.WithTimeout(context.Background(), patience)

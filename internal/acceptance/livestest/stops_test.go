@@ -51,33 +51,21 @@ func (c stopCall) stop(p *pod) error {
 	return c.call(ctx, p)
 }
 
-// A stopTable runs each of its lives for every stopCall, with and without disks. Under -short, a life runs for only some of those
-// variants, and the next life continues with the following ones.
-type stopTable struct {
-	t        *testing.T
-	perLife  int // the number of variants under -short
-	previous int // the last variant that has run
-}
-
-func (s *stopTable) live(kind seeding, name string, body func(*fleet, stopCall)) {
-	s.t.Helper()
-	variants := 2 * len(stopCalls)
-	runs := variants
-	if testing.Short() {
-		runs = s.perLife
-	}
-	for range runs {
-		s.previous = (s.previous + 3) % variants // 3 has no factor in common with the number of variants
-		c, hasDisks := stopCalls[s.previous/2], s.previous%2 == 0
-		live(s.t, kind, fmt.Sprintf("%s, %s, disks %t", name, c.name, hasDisks), func(f *fleet) {
-			if c.isBare {
-				f.change(bare)
-			}
-			if !hasDisks {
-				f.change(diskless)
-			}
-			body(f, c)
-		})
+// withEveryStop runs a life for every stopCall, with and without disks.
+func withEveryStop(t *testing.T, kind seeding, name string, body func(*fleet, stopCall)) {
+	t.Helper()
+	for _, c := range stopCalls {
+		for _, hasDisks := range []bool{true, false} {
+			live(t, kind, fmt.Sprintf("%s, %s, disks %t", name, c.name, hasDisks), func(f *fleet) {
+				if c.isBare {
+					f.change(bare)
+				}
+				if !hasDisks {
+					f.change(diskless)
+				}
+				body(f, c)
+			})
+		}
 	}
 }
 
@@ -93,9 +81,9 @@ func (f *fleet) wantStop(c stopCall, want string, nodes ...int) {
 	f.end(func(p *pod) {
 		switch err := c.stop(p); {
 		case want == noReport && err != nil:
-			f.t.Errorf("%s of %s = %v, want nil", c.name, p.name, err)
+			f.Errorf("%s of %s = %v, want nil", c.name, p.name, err)
 		case want != noReport && (!errors.Is(err, gossip.ErrTooFewPeers) || !strings.Contains(err.Error(), want)):
-			f.t.Errorf("%s of %s = %v, want ErrTooFewPeers with %q", c.name, p.name, err, want)
+			f.Errorf("%s of %s = %v, want ErrTooFewPeers with %q", c.name, p.name, err, want)
 		}
 	}, nodes...)
 }
@@ -104,7 +92,6 @@ const orderKey = "order:7"
 
 // TestOrdinaryStops ends all nodes of a healthy cluster, each just after a write.
 func TestOrdinaryStops(t *testing.T) {
-	table := stopTable{t: t, perLife: 2}
 	for _, kind := range []seeding{service, names, fixed, first, loopback} {
 		for _, order := range []struct {
 			name   string
@@ -114,7 +101,7 @@ func TestOrdinaryStops(t *testing.T) {
 			{"reversed", [][]int{{2}, {1}, {0}}},
 			{"together", [][]int{{0, 1, 2}}},
 		} {
-			table.live(kind, order.name, func(f *fleet, c stopCall) {
+			withEveryStop(t, kind, order.name, func(f *fleet, c stopCall) {
 				f.found()
 				for _, group := range order.groups {
 					// The silent address of a first node may have a new process that is ready and empty.
@@ -124,7 +111,7 @@ func TestOrdinaryStops(t *testing.T) {
 					}
 					f.pods[group[0]].put(orderKey, "paid", nil)
 					f.wantStop(c, want, group...)
-					time.Sleep(10 * time.Second)
+					f.RunFor(10 * time.Second)
 				}
 			})
 		}
@@ -133,12 +120,11 @@ func TestOrdinaryStops(t *testing.T) {
 
 // TestSlowScaleToZero stops the last node long after its seeds have left DNS, when it has begun to dial their names.
 func TestSlowScaleToZero(t *testing.T) {
-	table := stopTable{t: t, perLife: 1}
 	for _, kind := range []seeding{service, names} {
-		table.live(kind, "ten minutes apart", func(f *fleet, c stopCall) {
+		withEveryStop(t, kind, "ten minutes apart", func(f *fleet, c stopCall) {
 			f.found()
 			f.stop(2, 1)
-			time.Sleep(10 * time.Minute)
+			f.RunFor(10 * time.Minute)
 			f.pods[0].put(orderKey, "paid", nil)
 			f.wantStop(c, noReport, 0)
 		})
@@ -147,22 +133,21 @@ func TestSlowScaleToZero(t *testing.T) {
 
 // TestStopsAfterACrash ends the only survivor. If it has written since the crash, its view is that of a life in TestLosses.
 func TestStopsAfterACrash(t *testing.T) {
-	table := stopTable{t: t, perLife: 1}
 	for _, kind := range []seeding{service, names, fixed} {
-		table.live(kind, "idle", func(f *fleet, c stopCall) {
+		withEveryStop(t, kind, "idle", func(f *fleet, c stopCall) {
 			f.found()
 			f.crash(1, 2)
-			time.Sleep(2 * time.Minute)
+			f.RunFor(2 * time.Minute)
 			want := noReport
 			if f.specs[0].disk == nil { // the survivor has the last copy
 				want = mayBeGone
 			}
 			f.wantStop(c, want, 0)
 		})
-		table.live(kind, "writes", func(f *fleet, c stopCall) {
+		withEveryStop(t, kind, "writes", func(f *fleet, c stopCall) {
 			f.found()
 			f.crash(1, 2)
-			time.Sleep(2 * time.Minute)
+			f.RunFor(2 * time.Minute)
 			f.pods[0].put(orderKey, "paid", nil)
 			f.wantStop(c, mayBeGone, 0)
 		})
@@ -171,14 +156,14 @@ func TestStopsAfterACrash(t *testing.T) {
 
 // The survivor has the last copy of a write that its store has failed to take. These calls do not return the error of the store itself.
 func TestStopsAfterACrashWithABadDisk(t *testing.T) {
-	for name, fault := range map[string]func(context.Context) error{
+	for name, fault := range inOrder(map[string]func(context.Context) error{
 		"full": func(context.Context) error { return syscall.ENOSPC },
 		"hung": func(ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()
 		},
-	} {
-		for _, call := range sample(1, "Gossip.Shutdown", "Gossip.Stop", "Gossip.Leave") {
+	}) {
+		for _, call := range []string{"Gossip.Shutdown", "Gossip.Stop", "Gossip.Leave"} {
 			c := stopCalls[slices.IndexFunc(stopCalls, func(c stopCall) bool { return c.name == call })]
 			live(t, fixed, name+", "+call, func(f *fleet) {
 				f.change(bare)
@@ -193,9 +178,9 @@ func TestStopsAfterACrashWithABadDisk(t *testing.T) {
 				f.found()
 				isBad.Store(true)
 				f.pods[0].put(orderKey, "paid", nil)
-				time.Sleep(time.Minute)
+				f.RunFor(time.Minute)
 				f.crash(1, 2)
-				time.Sleep(2 * time.Minute)
+				f.RunFor(2 * time.Minute)
 				f.wantStop(c, mayBeGone, 0)
 			})
 		}
@@ -206,9 +191,9 @@ func TestStopsAfterACrashWithABadDisk(t *testing.T) {
 func TestLosses(t *testing.T) {
 	wantLoss := func(f *fleet, c stopCall, key, want string) {
 		f.wantStop(c, want, 0)
-		time.Sleep(10 * time.Second)
+		f.RunFor(10 * time.Second)
 		if other := f.pods[1]; !other.isReady() || other.get(key) != "" {
-			f.t.Errorf("node 1 has %q, and CheckReady = %v; want it ready without the write", other.get(key), other.whyNotReady())
+			f.Errorf("node 1 has %q, and CheckReady = %v; want it ready without the write", other.get(key), other.whyNotReady())
 		}
 	}
 	lose := func(f *fleet, c stopCall, want string) {
@@ -216,36 +201,32 @@ func TestLosses(t *testing.T) {
 		wantLoss(f, c, orderKey, want)
 	}
 
-	table := stopTable{t: t, perLife: 2 * len(stopCalls)}
-	table.live(fixed, "cut off just now", func(f *fleet, c stopCall) {
+	withEveryStop(t, fixed, "cut off just now", func(f *fleet, c stopCall) {
 		f.found()
 		f.pods[0].cut()
 		lose(f, c, mayBeGone)
 	})
-	table.perLife = 2
-	table.live(service, "cut off for two minutes", func(f *fleet, c stopCall) {
+	withEveryStop(t, service, "cut off for two minutes", func(f *fleet, c stopCall) {
 		f.found()
 		f.pods[0].cut()
-		time.Sleep(2 * time.Minute)
+		f.RunFor(2 * time.Minute)
 		lose(f, c, mayBeGone)
 	})
-	table.live(service, "cut off, and DNS omits the others", func(f *fleet, c stopCall) {
+	withEveryStop(t, service, "cut off, and DNS omits the others", func(f *fleet, c stopCall) {
 		f.found()
 		f.pods[0].cut()
 		f.pods[1].noteGone()
 		f.pods[2].noteGone()
-		time.Sleep(2 * time.Minute)
+		f.RunFor(2 * time.Minute)
 		lose(f, c, mayBeGone)
 	})
-	table.live(fixed, "a stopped sidecar refuses every dial", func(f *fleet, c stopCall) {
+	withEveryStop(t, fixed, "a stopped sidecar refuses every dial", func(f *fleet, c stopCall) {
 		f.found()
-		f.pods[0].cut()
-		f.pods[0].isRejected.Store(true)
-		f.pods[0].isCutOff.Store(false)
-		time.Sleep(2 * time.Minute)
+		f.pods[0].reject()
+		f.RunFor(2 * time.Minute)
 		lose(f, c, mayBeGone)
 	})
-	table.live(first, "restarts cut off", func(f *fleet, c stopCall) {
+	withEveryStop(t, first, "restarts cut off", func(f *fleet, c stopCall) {
 		f.found()
 		f.stop(0)
 		f.specs[0].isCutOff = true
@@ -256,7 +237,7 @@ func TestLosses(t *testing.T) {
 		}
 		lose(f, c, want)
 	})
-	table.live(service, "restarts cut off, and DNS omits the others", func(f *fleet, c stopCall) {
+	withEveryStop(t, service, "restarts cut off, and DNS omits the others", func(f *fleet, c stopCall) {
 		f.specs[0].disk = new(storage.Memory)
 		f.found()
 		f.stop(0)
@@ -265,16 +246,16 @@ func TestLosses(t *testing.T) {
 		f.specs[0].isCutOff = true
 		bootstrapped(&f.specs[0])
 		f.ordered(0)
-		time.Sleep(10 * time.Minute) // the stored peers are no longer seeds
+		f.RunFor(10 * time.Minute) // the stored peers are no longer seeds
 		lose(f, c, mayBeGone)
 	})
 	restartAlone := func(f *fleet) {
 		f.specs[1].isBare, f.specs[1].isCutOff = false, true
 		bootstrapped(&f.specs[1])
 		f.ordered(1)
-		time.Sleep(20 * time.Second)
+		f.RunFor(20 * time.Second)
 	}
-	table.live(fixed, "the others have left, and one is back, bootstrapped and cut off", func(f *fleet, c stopCall) {
+	withEveryStop(t, fixed, "the others have left, and one is back, bootstrapped and cut off", func(f *fleet, c stopCall) {
 		f.found()
 		f.stop(2, 1)
 		restartAlone(f)
@@ -282,7 +263,7 @@ func TestLosses(t *testing.T) {
 	})
 	for _, name := range []string{"Gossip.Stop", "Gossip.Run"} {
 		ended := stopCalls[slices.IndexFunc(stopCalls, func(c stopCall) bool { return c.name == name })]
-		table.live(fixed, "the others have ended with "+name+", and one is back, bootstrapped and cut off", func(f *fleet, c stopCall) {
+		withEveryStop(t, fixed, "the others have ended with "+name+", and one is back, bootstrapped and cut off", func(f *fleet, c stopCall) {
 			bare(&f.specs[1])
 			bare(&f.specs[2])
 			f.found()
@@ -292,38 +273,35 @@ func TestLosses(t *testing.T) {
 		})
 	}
 	for _, delay := range []time.Duration{0, time.Minute} {
-		table.live(fixed, fmt.Sprint("a firewall has rejected node 1 for ", delay, ", and node 2 gets the write and crashes"), func(f *fleet, c stopCall) {
+		withEveryStop(t, fixed, fmt.Sprint("a firewall has rejected node 1 for ", delay, ", and node 2 gets the write and crashes"), func(f *fleet, c stopCall) {
 			f.found()
-			f.pods[1].cut()
-			f.pods[1].isRejected.Store(true)
-			f.pods[1].isCutOff.Store(false)
-			time.Sleep(delay)
+			f.pods[1].reject()
+			f.RunFor(delay)
 			f.pods[0].put(orderKey, "paid", nil)
-			time.Sleep(time.Minute)
+			f.RunFor(time.Minute)
 			f.crash(2)
-			time.Sleep(time.Minute)
+			f.RunFor(time.Minute)
 			wantLoss(f, c, orderKey, mayBeGone)
 		})
 	}
-	table.live(names, "the others have left, and one is back in DNS, bootstrapped and cut off", func(f *fleet, c stopCall) {
+	withEveryStop(t, names, "the others have left, and one is back in DNS, bootstrapped and cut off", func(f *fleet, c stopCall) {
 		f.found()
 		f.stop(2, 1)
 		restartAlone(f)
 		lose(f, c, mayBeGone)
 	})
-	table.live(fixed, "the others had the write and have crashed, and one is back, empty and cut off", func(f *fleet, c stopCall) {
+	withEveryStop(t, fixed, "the others had the write and have crashed, and one is back, empty and cut off", func(f *fleet, c stopCall) {
 		f.found()
 		f.crash(1, 2)
 		diskless(&f.specs[1])
 		restartAlone(f)
-		time.Sleep(time.Minute)
+		f.RunFor(time.Minute)
 		wantLoss(f, c, token, mayBeGone)
 	})
 }
 
 // TestPeerWithAFullDiskIsNoSuccessor stops node 0 while no write to the disk of node 1 succeeds.
 func TestPeerWithAFullDiskIsNoSuccessor(t *testing.T) {
-	table := stopTable{t: t, perLife: 1}
 	for _, tt := range []struct {
 		name                string
 		isKnown, isRepaired bool // node 1 has noticed the fault before the stop; the fault has ended
@@ -335,7 +313,7 @@ func TestPeerWithAFullDiskIsNoSuccessor(t *testing.T) {
 		{name: "a third node stays", isKnown: true, hasThird: true, want: noReport},
 		{name: "repaired", isKnown: true, isRepaired: true, want: noReport},
 	} {
-		table.live(fixed, tt.name, func(f *fleet, c stopCall) {
+		withEveryStop(t, fixed, tt.name, func(f *fleet, c stopCall) {
 			var isFull atomic.Bool
 			disk := new(storage.Memory)
 			f.specs[1].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
@@ -351,16 +329,16 @@ func TestPeerWithAFullDiskIsNoSuccessor(t *testing.T) {
 			isFull.Store(true)
 			if tt.isKnown {
 				f.pods[0].put("order:6", "paid", nil)
-				time.Sleep(time.Minute)
+				f.RunFor(time.Minute)
 			}
 			if tt.isRepaired {
 				isFull.Store(false)
-				time.Sleep(time.Minute)
+				f.RunFor(time.Minute)
 			}
 			f.pods[0].put(orderKey, "paid", nil)
 			f.wantStop(c, tt.want, 0)
 			if got := f.pods[1].get(orderKey); got != "paid" {
-				f.t.Errorf("node 1 has %q in memory, want paid", got)
+				f.Errorf("node 1 has %q in memory, want paid", got)
 			}
 		})
 	}
@@ -368,8 +346,7 @@ func TestPeerWithAFullDiskIsNoSuccessor(t *testing.T) {
 
 // TestStopsDoNotWaitForDisks replaces a node ten times, while every write to a disk takes longer than a stop may.
 func TestStopsDoNotWaitForDisks(t *testing.T) {
-	table := stopTable{t: t, perLife: 1}
-	table.live(fixed, "slow disks", func(f *fleet, c stopCall) {
+	withEveryStop(t, fixed, "slow disks", func(f *fleet, c stopCall) {
 		disk := new(storage.Memory)
 		f.specs[1].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
 			time.Sleep(600 * time.Millisecond)
@@ -379,9 +356,9 @@ func TestStopsDoNotWaitForDisks(t *testing.T) {
 		f.stop(2)
 		for i := range 10 {
 			f.pods[0].put(orderKey, fmt.Sprint(i), nil)
-			began := time.Now()
-			if err, took := c.stop(f.pods[0]), time.Since(began); err != nil || took > 20*latency {
-				f.t.Errorf("stop %d = %v after %v of virtual time, want nil within %v", i, err, took, 20*latency)
+			began := f.Now()
+			if err, took := c.stop(f.pods[0]), f.Now()-began; err != nil || took > 20*latency {
+				f.Errorf("stop %d = %v after %v of virtual time, want nil within %v", i, err, took, 20*latency)
 			}
 			f.ordered(0)
 		}
