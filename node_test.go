@@ -20,6 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -65,7 +66,7 @@ func TestJoin(t *testing.T) {
 
 // TestJoinOnHosts lets hosts without seeds join their neighbors, all at the same time.
 func TestJoinOnHosts(t *testing.T) {
-	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(1, 5), func(s *gossiptest.Sim) {
 		const n = 6
 		c := gossiptest.NewCluster(s, n, simulated(grapevine.Config{Configure: func(c *gossip.Config) { c.Resolvers = nil }}))
 		ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
@@ -256,7 +257,7 @@ func TestWaitReadyRequiresSeeds(t *testing.T) {
 
 // The production configuration runs unchanged in a simulation, which must stay reproducible.
 func TestRollingRestartInSimulation(t *testing.T) {
-	gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(1, 3), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) *draining {
 			n, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "test", Name: h.String(), Host: h, WaitReady: true})
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // roster formats the names and metadata of the node's members, indexed by name.
@@ -59,7 +60,8 @@ func TestChaos(t *testing.T) {
 		"disk":   {Listen: ":7946", Seeds: []string{"seed.invalid"}, Dir: "unused", Persist: []string{"flag:"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+			shortrun.OnlyRows(t, "disk")
+			gossiptest.RunSeeds(t, shortrun.Size(1, 2), func(s *gossiptest.Sim) {
 				c := gossiptest.NewCluster(s, 4, simulated(cfg))
 				s.Chaos(fault.Chaos{Count: 12})
 				s.RunFor(40 * time.Second)

@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -139,44 +140,17 @@ func TestErrorReleasesAddressAndDir(t *testing.T) {
 	}
 }
 
-type closeCounter struct {
-	transport.Transport
-	calls atomic.Int32
-}
-
-func (c *closeCounter) Close() error {
-	c.calls.Add(1)
-	return c.Transport.Close()
-}
-
-// brokenStore fails every read with err, or blocks if err is nil.
-type brokenStore struct {
-	storage.Memory
-	err error
-}
-
-func (s *brokenStore) Get(ctx context.Context, _ string) ([]byte, error) {
-	if s.err != nil {
-		return nil, s.err
-	}
-	<-ctx.Done()
-	return nil, ctx.Err()
-}
-
-type fullStore struct{ storage.Memory }
-
 var errFull = errors.New("no space left")
 
-func (*fullStore) Put(context.Context, string, []byte) error { return errFull }
-
 func TestCannotJoin(t *testing.T) {
+	full := &gossipfake.Store{Base: new(storage.Memory), PutFunc: func(context.Context, string, []byte) error { return errFull }}
 	for field, tc := range map[string]struct {
 		cfg  grapevine.Config
 		want error
 	}{
 		"Cluster": {grapevine.Config{Cluster: "other"}, gossip.ErrOtherCluster},
 		"Name":    {grapevine.Config{Cluster: "test", Name: "taken"}, gossip.ErrDuplicateNodeID},
-		"Store":   {grapevine.Config{Cluster: "test", Store: new(fullStore)}, errFull},
+		"Store":   {grapevine.Config{Cluster: "test", Store: full}, errFull},
 	} {
 		t.Run(field, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -200,6 +174,11 @@ func TestCannotJoin(t *testing.T) {
 // TestErrorStopsGoroutines relies on synctest.Test, which fails if a goroutine is left behind.
 func TestErrorStopsGoroutines(t *testing.T) {
 	errDisk := errors.New("disk on fire")
+	failing := &gossipfake.Store{Base: new(storage.Memory), GetFunc: func(context.Context, string) ([]byte, error) { return nil, errDisk }}
+	hanging := &gossipfake.Store{Base: new(storage.Memory), GetFunc: func(ctx context.Context, _ string) ([]byte, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}}
 	for name, tc := range map[string]struct {
 		cfg     grapevine.Config
 		timeout time.Duration
@@ -208,19 +187,24 @@ func TestErrorStopsGoroutines(t *testing.T) {
 		"invalid":       {grapevine.Config{Name: " "}, time.Hour, gossip.ErrConfig},
 		"expired":       {grapevine.Config{}, 0, context.DeadlineExceeded},
 		"descriptor":    {grapevine.Config{Meta: make([]byte, 2000), Configure: func(c *gossip.Config) { c.Limits.Value = 1000 }}, time.Hour, gossip.ErrTooLarge},
-		"store fails":   {grapevine.Config{Store: &brokenStore{err: errDisk}}, time.Hour, errDisk},
-		"store hangs":   {grapevine.Config{Store: new(brokenStore), Persist: []string{"a"}}, time.Second, context.DeadlineExceeded},
+		"store fails":   {grapevine.Config{Store: failing}, time.Hour, errDisk},
+		"store hangs":   {grapevine.Config{Store: hanging, Persist: []string{"a"}}, time.Second, context.DeadlineExceeded},
 		"seed is quiet": {grapevine.Config{Seeds: []string{"unix:/nobody"}}, time.Millisecond, context.DeadlineExceeded},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), tc.timeout)
 				defer cancel()
-				tr := &closeCounter{Transport: gossiptest.NewNetwork(nil, nil).Listen("")}
+				var closes atomic.Int32
+				base := gossiptest.NewNetwork(nil, nil).Listen("")
+				tr := &gossipfake.Transport{Base: base, CloseFunc: func() error {
+					closes.Add(1)
+					return base.Close()
+				}}
 				tc.cfg.Cluster, tc.cfg.Transport = "test", tr
 				began := time.Now()
 				checkFails(ctx, t, tc.cfg, tc.want, "grapevine: start")
-				if calls, took := tr.calls.Load(), time.Since(began); calls != 1 || took > 2*time.Second {
+				if calls, took := closes.Load(), time.Since(began); calls != 1 || took > 2*time.Second {
 					t.Errorf("Start closed the transport %d times and took %v, want once and at most 2s", calls, took)
 				}
 			})
@@ -266,17 +250,10 @@ func TestSeedIsTheNodeItself(t *testing.T) {
 		tr := gossiptest.NewNetwork(nil, nil).Listen("")
 		began := time.Now()
 		n := start(t, grapevine.Config{Transport: tr, Resolvers: []resolver.Resolver{resolver.Static(tr.Addr())}})
-		if got, took := n.Members(), time.Since(began); len(got) != 1 || took > time.Second {
-			t.Errorf("Members = %v after %v, want only the node itself within 1s", got, took)
+		if got, took := n.Members(), time.Since(began); len(got) != 1 || took > 100*time.Millisecond {
+			t.Errorf("Members = %v after %v, want only the node itself within 100ms", got, took)
 		}
 	})
-}
-
-// anyNetwork dials every address in its own network, as a transport over QUIC does.
-type anyNetwork struct{ transport.Transport }
-
-func (t anyNetwork) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	return t.Transport.Dial(ctx, transport.MakeAddr(t.Addr().Network(), to.String()))
 }
 
 // TestSeedsOfAnotherNetwork checks that nodes recognize themselves and each other among their seeds, which have the
@@ -291,7 +268,11 @@ func TestSeedsOfAnotherNetwork(t *testing.T) {
 			}
 			var nodes sync.WaitGroup
 			for _, addr := range seeds {
-				tr := anyNetwork{network.Listen(addr)}
+				// The transport dials every address in its own network, as one over QUIC does.
+				base := network.Listen(addr)
+				tr := &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+					return base.Dial(ctx, transport.MakeAddr("mem", to.String()))
+				}}
 				nodes.Go(func() {
 					n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: tr,
 						Configure: nodetest.Seeder(t, nil),

@@ -12,9 +12,11 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/race"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -115,7 +117,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 					}()
 				}
 				slowest := time.Duration(0)
-				for range 5 {
+				for range shortrun.Size(1, 5) {
 					for i := range nodes {
 						mustStop(t, stops[i])
 						nodes[i], stops[i] = startStop(t, nodetest.ConfigWithResolver(network, gossip.NodeID(i+1)))
@@ -137,34 +139,6 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 			})
 		})
 	}
-}
-
-// TestFirstNodesCatchUpWithinTwoSeconds starts all nodes of a new cluster together, so that none has a caught-up
-// peer. All must still catch up within two seconds.
-func TestFirstNodesCatchUpWithinTwoSeconds(t *testing.T) {
-	bubble(t, func(t *testing.T, network *gossiptest.Network) {
-		// Make all nodes listen before the first one starts. Otherwise its resolver might return no other node, and
-		// it would catch up immediately.
-		var configs []gossip.Config
-		for id := range gossip.NodeID(5) {
-			configs = append(configs, nodetest.ConfigWithResolver(network, id+1))
-		}
-		var nodes []*gossip.Gossip
-		for i, cfg := range configs {
-			nodes = append(nodes, start(t, cfg))
-			mustAdd(t, nodes[i], fmt.Sprint("k", i), "v")
-		}
-		begin := time.Now()
-		for i, g := range nodes {
-			nodetest.WaitCaughtUp(t, g)
-			if got := nodetest.CountInfos(g, "k"); got != len(nodes) {
-				t.Errorf("node %d holds %d entries, want %d", i+1, got, len(nodes))
-			}
-		}
-		if took := time.Since(begin); took > 2*time.Second {
-			t.Errorf("all had caught up after %v, want about a second", took)
-		}
-	})
 }
 
 // TestCatchUpWaitsForPeerToCatchUp makes a node join through a peer that has not caught up, because the only node
@@ -254,8 +228,8 @@ func TestLoneNodeCatchesUp(t *testing.T) {
 				cfg := config(network, 1)
 				self := cfg.Transport.Addr()
 				inner := cfg.Transport
-				cfg.Transport = &nodetest.BrokenTransport{Transport: inner,
-					OnDial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
+				cfg.Transport = &gossipfake.Transport{Base: inner,
+					DialFunc: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
 						return inner.Dial(ctx, self)
 					}}
 				cfg.Resolvers, cfg.Store = tt.resolvers(self), tt.store

@@ -12,6 +12,8 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -49,8 +51,9 @@ func TestWrongSeedsAreExplainedBeforeABootstrap(t *testing.T) {
 		{name: "seeds in another network", seeds: static("other", "n0:80", "n1:80", "n2:80"), want: []string{"other:n1:80", advertised}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "headless Service with the default settings", "addresses instead of the advertised names")
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-				var log siteLog
+				var log nodetest.Log
 				var failures sync.Map
 				gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) runFunc {
 					return func(ctx context.Context) error {
@@ -66,7 +69,7 @@ func TestWrongSeedsAreExplainedBeforeABootstrap(t *testing.T) {
 						cfg := grapevine.Config{Cluster: "shop", Name: h.String(), Transport: tr, Clock: h.Clock(), Resolvers: []resolver.Resolver{tc.seeds}}
 						cfg.Logger = slog.New(slog.DiscardHandler)
 						if h.Index() == 0 {
-							cfg.Logger = log.logger()
+							cfg.Logger = log.Logger(slog.LevelInfo)
 						}
 						patience, cancel := context.WithTimeout(ctx, time.Duration(25+h.Index())*time.Second)
 						defer cancel()
@@ -81,7 +84,7 @@ func TestWrongSeedsAreExplainedBeforeABootstrap(t *testing.T) {
 				})
 				s.RunFor(time.Minute)
 				err, _ := failures.Load(0)
-				warnings := log.lines("not ready yet")
+				warnings := linesWith(&log, "not ready yet")
 				if len(warnings) == 0 {
 					s.Fatalf("Start = %v, and the log has no warning", err)
 				}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"runtime"
 	"sync"
 	"testing"
@@ -16,31 +15,29 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // beginRestart starts the node "b" from disk with the seed "a", and returns as soon as it has a link, before it is ready.
-func (s *site) beginRestart(disk storage.Store) (g *gossip.Gossip, stop func() error) {
+func (s *site) beginRestart(disk storage.Store) nodetest.Started {
 	s.Helper()
-	s.network.SetLatency(20 * time.Millisecond)
-	g = nodetest.New(s.T, gossip.Config{
-		ClusterID: "shop", Name: "b", Transport: s.network.Listen("b"), Store: disk, KeepInfos: []string{""},
-		Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "a"))},
-	})
-	stop = g.Start(context.Background())
-	s.Cleanup(func() { stop() })
-	for range 1000 {
-		if len(g.Status().Links) > 0 {
-			break
-		}
-		time.Sleep(time.Millisecond)
+	s.setLatency(20 * time.Millisecond)
+	g := s.bare("b", persisting(disk), "a")
+	for end := s.Now() + time.Second; len(g.Status().Links) == 0 && s.Now() < end; {
+		s.RunFor(time.Millisecond)
 	}
 	if len(g.Status().Links) == 0 || g.CheckReady() == nil {
 		s.Fatalf("the node has the links %v, and CheckReady = %v; want a link and an error", g.Status().Links, g.CheckReady())
 	}
-	return g, stop
+	return g
+}
+
+// persisting returns the settings of a node that persists all entries.
+func persisting(disk storage.Store) gossip.Config {
+	return gossip.Config{Store: disk, KeepInfos: []string{""}}
 }
 
 func countOrders(n *grapevine.Node) (total int) {
@@ -58,6 +55,7 @@ func TestStopBeforeReadinessHandsOverOrReports(t *testing.T) {
 	}{{1, nil}, {200, nil}, {1000, gossip.ErrTooFewPeers}} {
 		for _, how := range []string{"Shutdown", "Run"} {
 			t.Run(fmt.Sprint(how, " ", tt.orders), func(t *testing.T) {
+				shortrun.OnlyRows(t, "Run 1", "Shutdown 1000")
 				onSite(t, func(s *site) {
 					disk := new(storage.Memory)
 					b := s.start("b", grapevine.Config{Store: disk})
@@ -67,7 +65,8 @@ func TestStopBeforeReadinessHandsOverOrReports(t *testing.T) {
 					s.must(b.Close())
 					a := s.plain("a")
 
-					g, stop := s.beginRestart(disk)
+					g := s.beginRestart(disk)
+					stop := g.StopRun
 					if how == "Shutdown" {
 						stop = func() error { return g.Shutdown(s.Context()) }
 					}
@@ -78,7 +77,7 @@ func TestStopBeforeReadinessHandsOverOrReports(t *testing.T) {
 					if err != nil {
 						s.wantText(err, "start a node from that store again")
 						s.start("b", grapevine.Config{Store: disk}, "a")
-						time.Sleep(time.Second)
+						s.RunFor(time.Second)
 						if got := countOrders(a); got != tt.orders {
 							s.Errorf("after another start, %d of %d orders have arrived", got, tt.orders)
 						}
@@ -98,9 +97,9 @@ func TestStopBeforeReadinessRevivesNothing(t *testing.T) {
 		s.put(b, "order:1")
 		s.must(b.Close())
 		s.must(a.Delete(s.Context(), "order:1", nil))
-		time.Sleep(time.Minute)
+		s.RunFor(time.Minute)
 
-		g, _ := s.beginRestart(disk)
+		g := s.beginRestart(disk)
 		s.must(g.Shutdown(s.Context()))
 		if got := countOrders(a); got != 0 {
 			s.Errorf("%d deleted orders are back, want 0", got)
@@ -111,21 +110,18 @@ func TestStopBeforeReadinessRevivesNothing(t *testing.T) {
 // On a busy machine, a node that has left keeps its port for a while, and closes every connection that it accepts.
 func TestLastNodeOutlastsAPeerThatIsExiting(t *testing.T) {
 	onSite(t, func(s *site) {
-		base := s.network.Listen("first")
-		first, err := grapevine.Start(s.Context(), grapevine.Config{
-			Cluster: "shop", Logger: slog.New(slog.DiscardHandler), Transport: &gossipfake.Transport{Base: base, CloseFunc: func() error {
+		first := s.start("first", grapevine.Config{Configure: func(c *gossip.Config) {
+			base := c.Transport
+			c.Transport = &gossipfake.Transport{Base: base, CloseFunc: func() error {
 				time.Sleep(300 * time.Millisecond)
 				return base.Close()
-			}},
-		})
-		s.must(err)
+			}}
+		}})
 		last := s.plain("last", "first")
 		s.put(last, "flag:pay")
 
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		wg.Go(func() { first.Close() })
-		time.Sleep(20 * time.Millisecond)
+		s.At(s.Now(), func() { first.Close() })
+		s.RunFor(20 * time.Millisecond)
 		s.must(last.Close())
 	})
 }
@@ -163,19 +159,19 @@ func TestCloseWithUnreachablePeersIsCheap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts 100 nodes")
 	}
-	onSite(t, func(s *site) {
-		last := s.plain("last")
+	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
+		last := mustStart(t, onNetwork(network, "last"))
 		var others []*grapevine.Node
 		for i := range 99 {
-			others = append(others, s.plain(fmt.Sprint("n", i), "last"))
+			others = append(others, mustStart(t, onNetwork(network, fmt.Sprint("n", i), "last")))
 		}
-		s.put(last, "flag:pay")
+		nodetest.Must(t, last.Put(t.Context(), "flag:pay", nil, nil))
 		time.Sleep(10 * time.Second)
 
 		// The others end behind a partition, so that only the work of one node is counted.
-		s.isolate("last")
+		network.Partition([]transport.Addr{transport.MakeAddr("mem", "last")})
 		for i := range others {
-			s.network.Crash(transport.MakeAddr("mem", fmt.Sprint("n", i)))
+			network.Crash(transport.MakeAddr("mem", fmt.Sprint("n", i)))
 		}
 		var wg sync.WaitGroup
 		for _, n := range others {
@@ -188,7 +184,7 @@ func TestCloseWithUnreachablePeersIsCheap(t *testing.T) {
 		err := last.Close()
 		runtime.ReadMemStats(&after)
 		if got := after.Mallocs - before.Mallocs; got > 150_000 || !errors.Is(err, gossip.ErrTooFewPeers) {
-			s.Errorf("Close = %v after %d allocations, want ErrTooFewPeers after at most 150,000", err, got)
+			t.Errorf("Close = %v after %d allocations, want ErrTooFewPeers after at most 150,000", err, got)
 		}
 	})
 }
@@ -208,14 +204,12 @@ func TestStopBeforeTheFirstLookUp(t *testing.T) {
 				want, wantErr = 0, gossip.ErrTooFewPeers
 			}
 
-			g := nodetest.New(s.T, gossip.Config{
-				ClusterID: "shop", Name: "b", Transport: s.network.Listen("b"), Store: disk, KeepInfos: []string{""},
-				Resolvers: []resolver.Resolver{&gossipfake.Resolver{ResolveFunc: func(context.Context) ([]transport.Addr, error) {
-					time.Sleep(50 * time.Millisecond)
-					return []transport.Addr{transport.MakeAddr("mem", "a")}, nil
-				}}},
-			})
-			if err := g.Start(context.Background())(); !errors.Is(err, wantErr) || countOrders(a) != want {
+			cfg, seed := persisting(disk), transport.MakeAddr("tcp", s.address("a"))
+			cfg.Resolvers = []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) {
+				time.Sleep(50 * time.Millisecond)
+				return []transport.Addr{seed}, nil
+			})}
+			if err := s.bare("b", cfg, "").StopRun(); !errors.Is(err, wantErr) || countOrders(a) != want {
 				s.Errorf("cut off %t: stop = %v, and %d orders have arrived; want %v and %d", isCutOff, err, countOrders(a), wantErr, want)
 			}
 		})
@@ -231,28 +225,16 @@ func TestLoneNodeStopsQuietlyAtAnyTime(t *testing.T) {
 			return memory.Get(ctx, key)
 		}}
 		for i := range 20 {
-			g := nodetest.New(s.T, gossip.Config{
-				ClusterID: "shop", Name: "a", Transport: s.network.Listen("a"), Store: disk, KeepInfos: []string{""},
-				Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "a"))},
-			})
-			stop := g.Start(context.Background())
+			g := s.bare("a", persisting(disk), "a")
 			if i%2 == 0 {
 				s.must(g.Put(s.Context(), fmt.Sprint("order:", i), nil, nil))
 			}
-			time.Sleep(time.Duration(i/2) * 5 * time.Millisecond)
-			if err := stop(); err != nil {
+			s.RunFor(time.Duration(i/2) * 5 * time.Millisecond)
+			if err := g.StopRun(); err != nil {
 				s.Errorf("stop %d = %v, want nil", i, err)
 			}
 		}
 	})
-}
-
-// joinerOfA returns the settings of a node "b" with the seed "a".
-func (s *site) joinerOfA() gossip.Config {
-	return gossip.Config{
-		ClusterID: "shop", Name: "b", Transport: s.network.Listen("b"),
-		Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "a"))},
-	}
 }
 
 // A call that is made while the store is loading reaches the core before the node's descriptor does.
@@ -260,15 +242,12 @@ func TestLeaveBeforeTheDescriptorHandsOverOrReports(t *testing.T) {
 	for _, isCutOff := range []bool{false, true} {
 		onSite(t, func(s *site) {
 			a := s.plain("a")
-			cfg := s.joinerOfA()
-			cfg.Store = slowToLoad(6 * time.Second) // Start waits for five
 			want, wantErr := 1, error(nil)
 			if isCutOff {
 				s.isolate("b")
 				want, wantErr = 0, gossip.ErrTooFewPeers
 			}
-			g := nodetest.New(s.T, cfg)
-			defer g.Start(context.Background())()
+			g := s.bare("b", gossip.Config{Store: slowToLoad(6 * time.Second)}, "a") // Start waits for five
 			s.must(g.AddInfo("order:1", nil, 0))
 			if _, err := g.Leave(s.Context()); !errors.Is(err, wantErr) || countOrders(a) != want {
 				s.Errorf("cut off %t: Leave = %v, and %d orders have arrived; want %v and %d", isCutOff, err, countOrders(a), wantErr, want)
@@ -300,12 +279,9 @@ func TestStopWhileTheStoreLoadsReportsDroppedWrites(t *testing.T) {
 	} {
 		onSite(t, func(s *site) {
 			s.plain("a")
-			cfg := s.joinerOfA()
-			cfg.Store = slowToLoad(time.Minute)
-			g := nodetest.New(s.T, cfg)
-			stop := g.Start(context.Background())
-			s.must(tt.write(g))
-			if err := stop(); !errors.Is(err, tt.want) {
+			g := s.bare("b", gossip.Config{Store: slowToLoad(time.Minute)}, "a")
+			s.must(tt.write(g.Gossip))
+			if err := g.StopRun(); !errors.Is(err, tt.want) {
 				s.Errorf("stop after %s = %v, want %v", name, err, tt.want)
 			}
 		})
@@ -314,19 +290,19 @@ func TestStopWhileTheStoreLoadsReportsDroppedWrites(t *testing.T) {
 
 // A fake clock need not implement clock.Manual. No handover can end while it stands still.
 func TestRunReportsNoLossWhileAFakeClockStandsStill(t *testing.T) {
-	onSite(t, func(s *site) {
-		a, manual := s.plain("a"), gossiptest.NewClock(time.Now())
-		cfg := s.joinerOfA()
-		cfg.Clock = struct{ clock.Clock }{manual}
-		g := nodetest.New(s.T, cfg)
-		stop := g.Start(context.Background())
-		s.must(g.AddInfo("order:1", nil, 0))
+	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
+		a, manual := mustStart(t, onNetwork(network, "a")), gossiptest.NewClock(time.Now())
+		g, stop := nodetest.StartStop(t, gossip.Config{
+			ClusterID: "shop", Name: "b", Transport: network.Listen("b"), Clock: struct{ clock.Clock }{manual},
+			Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "a"))},
+		})
+		nodetest.MustAdd(t, g, "order:1", "")
 		for range 300 {
 			time.Sleep(10 * time.Millisecond)
 			manual.Advance(10 * time.Millisecond)
 		}
 		if err := stop(); err != nil || countOrders(a) != 1 {
-			s.Errorf("stop = %v, and %d orders have arrived; want nil and 1", err, countOrders(a))
+			t.Errorf("stop = %v, and %d orders have arrived; want nil and 1", err, countOrders(a))
 		}
 	})
 }

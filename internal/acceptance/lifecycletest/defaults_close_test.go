@@ -3,11 +3,10 @@ package lifecycletest_test
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // The first node has no seeds, so it is ready and empty after a restart. The last holder of the entry must find it.
@@ -24,18 +25,19 @@ func TestLastMemberHandsOverToARestartedFirstNode(t *testing.T) {
 		for _, isChain := range []bool{false, true} {
 			for _, isCutOff := range []bool{false, true} {
 				t.Run(fmt.Sprint("down ", down, " chain ", isChain, " cut off ", isCutOff), func(t *testing.T) {
+					shortrun.OnlyRows(t, "down 2s chain true cut off false", "down 0s chain false cut off true")
 					onSite(t, func(s *site) {
 						first := s.plain("first")
 						last := s.plain("second", "first")
 						if second := last; isChain {
 							last = s.plain("third", "second")
-							time.Sleep(time.Minute)
+							s.RunFor(time.Minute)
 							s.must(second.Close())
 						}
 						s.put(first, "flag:pay")
-						time.Sleep(time.Minute)
+						s.RunFor(time.Minute)
 						s.must(first.Close())
-						time.Sleep(down)
+						s.RunFor(down)
 						if isCutOff {
 							s.isolate("first")
 						}
@@ -84,7 +86,7 @@ func TestLeavingNodeVisitsARestartedSeed(t *testing.T) {
 		second := s.plain("second", "first")
 		s.put(first, "flag:pay")
 		s.must(first.Close())
-		time.Sleep(time.Minute)
+		s.RunFor(time.Minute)
 		s.plain("third", "second")
 		first = s.plain("first")
 		s.must(second.Close())
@@ -96,11 +98,12 @@ func TestCloseReportsWritesThatMayBeLost(t *testing.T) {
 	for _, cut := range []time.Duration{0, time.Minute} {
 		for _, method := range []string{"Close", "Run", "Shutdown"} {
 			t.Run(fmt.Sprint(method, " after ", cut), func(t *testing.T) {
+				shortrun.OnlyRows(t, "Close after 0s", "Run after 1m0s")
 				onSite(t, func(s *site) {
 					s.plain("a")
 					b := s.plain("b", "a")
 					s.isolate("b")
-					time.Sleep(cut)
+					s.RunFor(cut)
 					s.put(b, "order:7")
 					ctx, cancel := context.WithTimeout(s.Context(), 20*time.Second)
 					defer cancel()
@@ -122,7 +125,7 @@ func TestLastNodeOfAPartitionReportsItsWrites(t *testing.T) {
 		b := s.plain("b", "a")
 		c := s.plain("c", "b")
 		s.isolate("a")
-		time.Sleep(time.Minute)
+		s.RunFor(time.Minute)
 		s.put(b, "order:7")
 		s.must(b.Close())
 		if err := c.Close(); !errors.Is(err, gossip.ErrTooFewPeers) {
@@ -138,7 +141,7 @@ func TestCloseIsQuietIfNothingIsLost(t *testing.T) {
 			b := s.start("b", cfg, "a")
 			s.isolate("b")
 			use(s, b)
-			time.Sleep(after)
+			s.RunFor(after)
 			return []*grapevine.Node{b}
 		}
 	}
@@ -169,6 +172,7 @@ func TestWholeClusterClosesQuietly(t *testing.T) {
 	for _, size := range []int{2, 3, 12} {
 		for _, order := range []string{"forward", "backward", "slowly", "concurrently", "staggered"} {
 			t.Run(fmt.Sprint(size, " ", order), func(t *testing.T) {
+				shortrun.OnlyRows(t, "3 concurrently", "3 staggered", "2 backward")
 				onSite(t, func(s *site) {
 					var nodes []*grapevine.Node
 					var seeds []string
@@ -180,48 +184,42 @@ func TestWholeClusterClosesQuietly(t *testing.T) {
 					if order == "backward" {
 						slices.Reverse(nodes)
 					}
-					var closing sync.WaitGroup
-					for _, n := range nodes {
-						closing.Go(func() {
-							began := time.Now()
-							if err := n.Close(); err != nil || time.Since(began) > time.Second {
-								s.Errorf("Close of %s returned %v after %v of virtual time", n.Addr(), err, time.Since(began))
-							}
-						})
-						switch order {
-						case "concurrently":
-						case "staggered":
-							time.Sleep(3 * time.Millisecond)
-						case "slowly":
-							time.Sleep(time.Minute)
-						default:
-							closing.Wait()
+					closeNode := func(n *grapevine.Node) {
+						began := s.Now()
+						if err := n.Close(); err != nil || s.Now()-began > time.Second {
+							s.Errorf("Close of %s returned %v after %v of virtual time", n.Addr(), err, s.Now()-began)
 						}
 					}
-					closing.Wait()
+					gap, overlaps := map[string]time.Duration{"concurrently": 0, "staggered": 3 * time.Millisecond, "slowly": time.Minute}[order]
+					if !overlaps {
+						for _, n := range nodes {
+							closeNode(n)
+						}
+						return
+					}
+					nodetest.Together(s.Sim, nodes, func(n *grapevine.Node) {
+						s.RunFor(time.Duration(slices.Index(nodes, n)) * gap)
+						closeNode(n)
+					})
 				})
 			})
 		}
 	}
 }
 
-var replacementRuns = flag.Int("replacement-runs", 30, "the number of runs of TestDefaultsSurviveReplacements")
-
 // Each run restarts every node of a cluster twice, in a random order and at a random pace, with partitions that heal after a while.
 // Unless a call has returned an error, all nodes must end up ready, and with every write.
 func TestDefaultsSurviveReplacements(t *testing.T) {
+	isChecked := map[uint64]bool{} // by seed, because a seed may run more than once
+	gossiptest.RunSeeds(t, shortrun.Size(1, 15), func(s *gossiptest.Sim) { isChecked[s.Seed()] = replaceAll(newSite(s), s.Rand()) })
 	checked := 0
-	for seed := range uint64(*replacementRuns) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			onSite(t, func(s *site) {
-				if replaceAll(s, rand.New(rand.NewPCG(seed, 0))) {
-					checked++
-				}
-			})
-		})
+	for _, is := range isChecked {
+		if is {
+			checked++
+		}
 	}
-	if checked < *replacementRuns/3 {
-		t.Errorf("only %d of %d runs ended without an error from Close", checked, *replacementRuns)
+	if checked < len(isChecked)/3 {
+		t.Errorf("only %d of %d runs ended without an error from Close", checked, len(isChecked))
 	}
 }
 
@@ -237,19 +235,20 @@ func replaceAll(s *site, rng *rand.Rand) bool {
 		}
 		nodes[i] = s.plain(name, seeds[i]...)
 	}
-	s.Log("seeds: ", seeds)
+	s.Log("the seeds are", seeds)
 	var keys []string
 	wroteAlone := make([]bool, len(names))
 	pause := func() time.Duration {
 		return []time.Duration{0, 0, 0, 50 * time.Millisecond, 2 * time.Second, 20 * time.Second}[rng.IntN(6)]
 	}
 	step := func() {
-		time.Sleep(pause())
+		s.RunFor(pause())
 		if rng.IntN(8) == 0 {
 			name, length := names[rng.IntN(len(names))], pause()
-			s.Log("isolate ", name, " for ", length)
-			s.isolate(name)
-			time.AfterFunc(length, s.network.Heal)
+			s.Do(fmt.Sprint(name, " is cut off for ", length), func() {
+				s.isolate(name)
+				s.healAfter(length)
+			})
 		}
 	}
 	for _, i := range append(rng.Perm(len(names)), rng.Perm(len(names))...) {
@@ -258,9 +257,9 @@ func replaceAll(s *site, rng *rand.Rand) bool {
 		s.put(nodes[writer], keys[len(keys)-1])
 		wroteAlone[writer] = wroteAlone[writer] || len(nodes[writer].Members()) == 1
 		step()
-		s.Log(names[writer], " has written ", keys[len(keys)-1], "; restart ", names[i])
+		s.Logf("%s has written %s, and %s restarts", names[writer], keys[len(keys)-1], names[i])
 		// A node that has met no other cannot know that they exist, so it must not be the only one with a write.
-		for began := time.Now(); wroteAlone[i] && len(nodes[i].Members()) == 1; time.Sleep(time.Second) {
+		for began := time.Now(); wroteAlone[i] && len(nodes[i].Members()) == 1; s.RunFor(time.Second) {
 			if time.Since(began) > 5*time.Minute {
 				s.Fatalf("node %s stays alone", names[i])
 			}
@@ -274,7 +273,7 @@ func replaceAll(s *site, rng *rand.Rand) bool {
 		step()
 		nodes[i] = s.plain(names[i], seeds[i]...)
 	}
-	time.Sleep(3 * time.Minute) // longer than the longest pause between two probes of a seed
+	s.RunFor(3 * time.Minute) // longer than the longest pause between two probes of a seed
 	for _, n := range nodes {
 		s.must(n.CheckReady())
 		for _, key := range keys {
@@ -290,23 +289,23 @@ func TestCloseWithAManualClockAndLatency(t *testing.T) {
 		t.Run(fmt.Sprint("the writes have spread: ", hasSpread), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				clk := gossiptest.NewClock(time.Time{})
-				s := &site{t, gossiptest.NewNetwork(clk, &gossiptest.NetworkOptions{Latency: time.Millisecond})}
+				network := gossiptest.NewNetwork(clk, &gossiptest.NetworkOptions{Latency: time.Millisecond})
 				var nodes []*grapevine.Node
 				for _, name := range []string{"a", "b", "c"} {
-					n, err := s.try(name, grapevine.Config{Clock: clk}, "a")
-					s.must(err)
-					nodes = append(nodes, n)
+					cfg := onNetwork(network, name, "a")
+					cfg.Clock = clk
+					nodes = append(nodes, mustStart(t, cfg))
 				}
 				gossiptest.Advance(t, clk, 5*time.Second)
 				for _, n := range nodes {
-					s.put(n, "of:"+n.Addr())
+					nodetest.Must(t, n.Put(t.Context(), "of:"+n.Addr(), nil, nil))
 				}
 				if hasSpread {
 					gossiptest.Advance(t, clk, 3*time.Second)
 				}
 				for _, n := range nodes {
 					if err := n.Close(); errors.Is(err, gossip.ErrTooFewPeers) == hasSpread {
-						s.Errorf("Close of %s returned %v", n.Addr(), err)
+						t.Errorf("Close of %s returned %v", n.Addr(), err)
 					}
 				}
 			})
@@ -316,14 +315,15 @@ func TestCloseWithAManualClockAndLatency(t *testing.T) {
 
 // The name of the seed is also a part of the words "timed out after".
 func TestFailedStartNamesTheSeedAndReportsNoLoss(t *testing.T) {
-	onSite(t, func(s *site) {
-		s.isolate("b")
-		_, err := s.try("b", grapevine.Config{Setup: func(n *grapevine.Node) error {
-			return n.Put(s.Context(), "route:b", nil, &gossip.WriteOptions{NoWait: true})
-		}}, "a")
-		s.wantText(err, "(a: timed out")
-		if errors.Is(err, gossip.ErrTooFewPeers) {
-			s.Errorf("Start returned %v, want no report of lost writes", err)
+	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
+		cfg := onNetwork(network, "b", "a")
+		cfg.Setup = func(n *grapevine.Node) error { return n.Put(t.Context(), "route:b", nil, nodetest.NoWait) }
+		network.Partition([]transport.Addr{cfg.Transport.Addr()})
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		_, err := grapevine.Start(ctx, cfg)
+		if !strings.Contains(fmt.Sprint(err), "(a: timed out") || errors.Is(err, gossip.ErrTooFewPeers) {
+			t.Errorf("Start returned %v, want the seed's timeout, and no report of lost writes", err)
 		}
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	benclock "github.com/benbjohnson/clock"
@@ -15,21 +16,15 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 const bootstrapLine = "(*grapevine.Node).Bootstrap"
-
-func TestDefaultStartWaitsForALateNetwork(t *testing.T) {
-	onSite(t, func(s *site) {
-		s.put(s.plain("old"), "flag:pay")
-		s.isolate("new")
-		time.AfterFunc(20*time.Second, s.network.Heal)
-		s.wantKey(s.plain("new", "old"), "flag:pay")
-	})
-}
 
 func TestDefaultStartOfThreeNodesInALoop(t *testing.T) {
 	onSite(t, func(s *site) {
@@ -48,6 +43,7 @@ func TestDefaultStartOfThreeNodesInALoop(t *testing.T) {
 func TestDefaultStartOfThreeNodesInALoopOnLoopback(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "localhost"} {
 		t.Run(host, func(t *testing.T) {
+			shortrun.OnlyRows(t, "127.0.0.1")
 			var seeds []string
 			var reserved []net.Listener
 			for range 3 {
@@ -94,30 +90,32 @@ func TestDefaultStartSaysWhyItWaits(t *testing.T) {
 		name  string
 		cfg   grapevine.Config
 		seeds []string
-		want  []string
+		want  []string // the seeds that the node must name
+		text  string
 	}{
 		{name: "seeds are gone for good", seeds: []string{"gone1", "gone2", "gone3", "gone4", "gone5"},
 			want: []string{"gone1", "gone2", "gone3", "gone4", "gone5"}},
 		{name: "only one seed refuses", seeds: []string{"refusing", "gone1"}, want: []string{"gone1"}},
-		{name: "resolver returns nothing", cfg: grapevine.Config{Resolvers: []resolver.Resolver{nothing}}, want: []string{"list no other node"}},
+		{name: "resolver returns nothing", cfg: grapevine.Config{Resolvers: []resolver.Resolver{nothing}}, text: "list no other node"},
 		{name: "WaitReady", cfg: grapevine.Config{WaitReady: true}, seeds: []string{"refusing"}, want: []string{"refusing"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "only one seed refuses", "resolver returns nothing")
 			onSite(t, func(s *site) {
 				s.isolate("gone1", "gone2", "gone3", "gone4", "gone5")
-				var log siteLog
+				var log nodetest.Log
 				cfg := tc.cfg
-				cfg.Logger = log.logger()
+				cfg.Logger = log.Logger(slog.LevelInfo)
 				_, err := s.try("a", cfg, tc.seeds...)
 				if !errors.Is(err, gossip.ErrNotReady) || !errors.Is(err, context.DeadlineExceeded) {
 					s.Fatalf("Start returned %v, want ErrNotReady and the cause", err)
 				}
-				s.wantText(err, append(tc.want, bootstrapLine)...)
-				warnings := log.lines("not ready yet")
+				s.wantText(err, append(s.addresses(tc.want...), tc.text, bootstrapLine)...)
+				warnings := linesWith(&log, "not ready yet")
 				if len(warnings) < 2 {
 					s.Fatalf("the node logged %q, want a repeated warning", warnings)
 				}
-				s.wantText(warnings[0], append(tc.want, bootstrapLine)...)
+				s.wantText(warnings[0], append(s.addresses(tc.want...), tc.text, bootstrapLine)...)
 
 				cfg.Setup = (*grapevine.Node).Bootstrap
 				s.start("a", cfg, tc.seeds...)
@@ -126,23 +124,16 @@ func TestDefaultStartSaysWhyItWaits(t *testing.T) {
 	}
 }
 
-func TestDefaultStartWithItselfAsTheOnlySeed(t *testing.T) {
-	onSite(t, func(s *site) {
-		began := time.Now()
-		s.plain("a", "a")
-		if took := time.Since(began); took > 100*time.Millisecond {
-			s.Errorf("Start took %v of virtual time", took)
-		}
-	})
-}
-
 func TestDefaultStartWithAManualClock(t *testing.T) {
-	onSite(t, func(s *site) {
-		n, err := s.try("a", grapevine.Config{Clock: clock.Wrap(benclock.NewMock()), Store: new(storage.Memory)}, "b")
-		s.must(err)
-		s.put(n, "flag:pay")
-		time.Sleep(time.Second)
-		s.wantText(n.CheckReady(), "not ready")
+	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
+		cfg := onNetwork(network, "a", "b")
+		cfg.Clock, cfg.Store = clock.Wrap(benclock.NewMock()), new(storage.Memory)
+		n := mustStart(t, cfg)
+		nodetest.Must(t, n.Put(t.Context(), "flag:pay", nil, nil))
+		synctest.Sleep(time.Second)
+		if err := n.CheckReady(); !errors.Is(err, gossip.ErrNotReady) {
+			t.Errorf("CheckReady = %v, want ErrNotReady", err)
+		}
 	})
 }
 
@@ -166,16 +157,11 @@ func TestDefaultStartAfterAPowerLoss(t *testing.T) {
 					nodes = append(nodes, s.start(name, configs[name], names...))
 				}
 				s.put(nodes[0], "flag:pay")
-				time.Sleep(10 * time.Second)
+				s.RunFor(10 * time.Second)
 				for _, name := range names {
-					s.network.Crash(transport.MakeAddr("mem", name))
+					s.PowerOff(s.address(name))
 				}
-				for _, n := range nodes {
-					n.Close()
-				}
-				for i, name := range names {
-					s.network.Heal()
-					s.isolate(names[i+1:]...) // their machines are still off
+				for _, name := range names {
 					cfg := configs[name]
 					cfg.WaitReady = tc.isStrict
 					if tc.mayWait {
@@ -204,7 +190,7 @@ func TestStoreOfANodeThatWasNeverReady(t *testing.T) {
 				s.Fatalf("Start returned %v, want ErrNotReady", err)
 			}
 		}
-		s.network.Heal()
+		s.heal()
 		s.must(s.start("new", cfg, "old").Close())
 		s.isolate("new")
 		s.wantKey(s.start("new", cfg, "old"), "flag:pay")
@@ -214,6 +200,7 @@ func TestStoreOfANodeThatWasNeverReady(t *testing.T) {
 func TestNodeThatKnowsOfDroppedEntriesIsNotReady(t *testing.T) {
 	for _, wayOut := range []string{"bootstrap", "reconnect"} {
 		t.Run(wayOut, func(t *testing.T) {
+			shortrun.OnlyRows(t, "reconnect")
 			onSite(t, func(s *site) {
 				a, b := s.start("a", withByteLimit(1<<20)), s.start("b", withByteLimit(1<<20), "a")
 				s.isolate("a")
@@ -223,8 +210,8 @@ func TestNodeThatKnowsOfDroppedEntriesIsNotReady(t *testing.T) {
 						written++
 					}
 				}
-				s.network.Heal()
-				time.Sleep(20 * time.Second) // both nodes drop entries
+				s.heal()
+				s.RunFor(20 * time.Second) // both nodes drop entries
 				s.isolate("a")
 
 				larger := withByteLimit(8 << 20)
@@ -239,7 +226,7 @@ func TestNodeThatKnowsOfDroppedEntriesIsNotReady(t *testing.T) {
 					s.start("c", larger, "b")
 					return
 				}
-				time.AfterFunc(time.Minute, s.network.Heal)
+				s.healAfter(time.Minute)
 				held := 0
 				for range s.start("c", larger, "b").Infos("k:") {
 					held++
@@ -272,12 +259,13 @@ func TestDefaultStartOfANodeThatIsTooSmall(t *testing.T) {
 func TestNewNodeKnowsSpentRateLimits(t *testing.T) {
 	for _, when := range []string{"in Setup", "after Start", "in Setup, beside another new node"} {
 		t.Run(when, func(t *testing.T) {
+			shortrun.OnlyRows(t, "after Start", "in Setup, beside another new node")
 			onSite(t, func(s *site) {
 				old, err := ratelimit.New(s.plain("old").Gossip, "login", 5, time.Hour)
 				s.must(err)
 				for range 10 {
 					old.Allow("ann")
-					time.Sleep(time.Second)
+					s.RunFor(time.Second)
 				}
 				var limiter *ratelimit.Limiter
 				create := func(n *grapevine.Node) (err error) {
@@ -291,13 +279,8 @@ func TestNewNodeKnowsSpentRateLimits(t *testing.T) {
 					s.must(create(s.plain("new", "old")))
 				default:
 					s.isolate("old")
-					time.AfterFunc(30*time.Second, s.network.Heal)
-					done := make(chan struct{})
-					defer func() { <-done }()
-					go func() {
-						defer close(done)
-						s.try("other", grapevine.Config{}, "old", "new")
-					}()
+					s.healAfter(30 * time.Second)
+					s.begin("other", grapevine.Config{}, "old", "new")
 					s.start("new", grapevine.Config{Setup: create}, "old", "other")
 				}
 				if limiter.Allow("ann") {

@@ -4,48 +4,74 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// A site runs nodes from grapevine.Start on an in-memory network, in virtual time. Unlike gossiptest.StartNode, it neither
-// chooses their seeds nor bootstraps them. A node's name is also its address.
+// A site is a deployment on loopback, in which each node's name stands for its address.
 type site struct {
-	*testing.T
-	network *gossiptest.Network
+	*gossiptest.Sim
+	*gossiptest.Deployment
+	names []string
+	heal  func() // ends the latest call of isolate
 }
 
 func onSite(t *testing.T, body func(s *site)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		body(&site{t, gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: time.Millisecond})})
+	gossiptest.RunSeeds(t, 1, func(sim *gossiptest.Sim) { body(newSite(sim)) })
+}
+
+func newSite(sim *gossiptest.Sim) *site {
+	s := &site{Sim: sim, Deployment: gossiptest.NewDeployment(sim), heal: func() {}}
+	s.setLatency(time.Millisecond)
+	return s
+}
+
+// setLatency makes a dial take a round trip. A node gives up an unanswered one before the network does.
+func (s *site) setLatency(d time.Duration) {
+	s.Network(gossiptest.NetworkModel{Latency: d, Jitter: -1, DialLatency: 2 * d, DialTimeout: time.Minute})
+}
+
+func (s *site) address(name string) string {
+	if !slices.Contains(s.names, name) {
+		s.names = append(s.names, name)
+	}
+	return fmt.Sprintf("127.0.0.%d:%d", slices.Index(s.names, name)+1, grapevine.DefaultPort)
+}
+
+func (s *site) addresses(names ...string) (all []string) {
+	for _, name := range names {
+		all = append(all, s.address(name))
+	}
+	return all
+}
+
+// patience is the time after which a call of Start gives up.
+const patience = 3 * time.Minute
+
+// begin starts a node with the named seeds in the background.
+func (s *site) begin(name string, cfg grapevine.Config, seeds ...string) *gossiptest.Process[*grapevine.Node] {
+	cfg.Cluster, cfg.Name, cfg.Seeds = "shop", name, s.addresses(seeds...)
+	return s.Launch(s.address(name), func(ctx context.Context, h *gossiptest.Host) (*grapevine.Node, error) {
+		ctx, cancel := context.WithTimeout(ctx, patience)
+		defer cancel()
+		cfg.Host = h
+		return grapevine.Start(ctx, cfg)
 	})
 }
 
-// try starts a node with the named seeds, and gives up after three minutes.
+// try is like begin, but returns the results of Start.
 func (s *site) try(name string, cfg grapevine.Config, seeds ...string) (*grapevine.Node, error) {
-	cfg.Cluster, cfg.Name, cfg.Transport = "shop", name, s.network.Listen(name)
-	if cfg.Logger == nil {
-		cfg.Logger = slog.New(slog.DiscardHandler)
-	}
-	for _, seed := range seeds {
-		cfg.Seeds = append(cfg.Seeds, "mem:"+seed)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
-	defer cancel()
-	n, err := grapevine.Start(ctx, cfg)
-	if err == nil {
-		s.Cleanup(func() { n.Close() })
-	}
-	return n, err
+	return s.begin(name, cfg, seeds...).Wait(2 * patience)
 }
 
 // start starts a node that must become ready.
@@ -63,20 +89,35 @@ func (s *site) plain(name string, seeds ...string) *grapevine.Node {
 	return s.start(name, grapevine.Config{}, seeds...)
 }
 
-// isolate cuts the named addresses off from all others.
-func (s *site) isolate(names ...string) {
-	var side []transport.Addr
-	for _, name := range names {
-		side = append(side, transport.MakeAddr("mem", name))
+// bare calls gossip.New and Gossip.Start for a node with one seed, and does not wait until it is ready. The settings other than
+// Store, KeepInfos and Resolvers are those of the machine. If cfg has Resolvers, they replace the seed.
+func (s *site) bare(name string, cfg gossip.Config, seed string) nodetest.Started {
+	s.Helper()
+	if cfg.Resolvers == nil {
+		cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("tcp", s.address(seed)))}
 	}
-	s.network.Partition(side)
+	n, err := s.Launch(s.address(name), func(_ context.Context, h *gossiptest.Host) (nodetest.Started, error) {
+		own := h.Config()
+		own.ClusterID, own.Name, own.Store, own.KeepInfos, own.Resolvers = "shop", name, cfg.Store, cfg.KeepInfos, cfg.Resolvers
+		g := nodetest.New(s, own)
+		return nodetest.Started{Gossip: g, StopRun: g.Start(context.Background())}, nil
+	}).Wait(patience)
+	s.must(err)
+	return n
 }
+
+// isolate cuts the named addresses off from all others, in place of any earlier ones.
+func (s *site) isolate(names ...string) {
+	s.heal()
+	s.heal = s.Partition(s.addresses(names...)...)
+}
+
+// healAfter ends the latest call of isolate after d.
+func (s *site) healAfter(d time.Duration) { s.At(s.Now()+d, s.heal) }
 
 func (s *site) must(err error) {
 	s.Helper()
-	if err != nil {
-		s.Fatal(err)
-	}
+	nodetest.Must(s, err)
 }
 
 func (s *site) put(n *grapevine.Node, key string) {
@@ -105,28 +146,26 @@ func withByteLimit(bytes int64) grapevine.Config {
 	return grapevine.Config{Configure: func(c *gossip.Config) { c.Limits.Bytes = bytes }}
 }
 
-// A siteLog is a log that is safe for concurrent use.
-type siteLog struct {
-	mu   sync.Mutex
-	text strings.Builder
+// linesWith returns the lines of the log that contain part.
+func linesWith(log *nodetest.Log, part string) []string {
+	return slices.DeleteFunc(strings.Split(log.String(), "\n"), func(line string) bool { return !strings.Contains(line, part) })
 }
 
-func (l *siteLog) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
-
-func (l *siteLog) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(p)
-}
-
-// lines returns the lines that contain part.
-func (l *siteLog) lines(part string) (found []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for line := range strings.Lines(l.text.String()) {
-		if strings.Contains(line, part) {
-			found = append(found, line)
-		}
+// onNetwork returns the settings of a node whose name is also its address. It serves the tests that a simulation cannot run, because
+// they have a manual clock or count allocations.
+func onNetwork(network *gossiptest.Network, name string, seeds ...string) grapevine.Config {
+	cfg := grapevine.Config{Cluster: "shop", Name: name, Transport: network.Listen(name), Logger: slog.New(slog.DiscardHandler)}
+	for _, seed := range seeds {
+		cfg.Seeds = append(cfg.Seeds, "mem:"+seed)
 	}
-	return found
+	return cfg
+}
+
+// mustStart starts a node for the rest of the test.
+func mustStart(t *testing.T, cfg grapevine.Config) *grapevine.Node {
+	t.Helper()
+	n, err := grapevine.Start(t.Context(), cfg)
+	nodetest.Must(t, err)
+	t.Cleanup(func() { n.Close() })
+	return n
 }

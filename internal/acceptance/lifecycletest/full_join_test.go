@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -22,7 +23,7 @@ func TestJoinFullCluster(t *testing.T) {
 	const full, keys, limit = 14, 12, 16 * time.Second
 	seeds := 20
 	if testing.Short() {
-		seeds = 3
+		seeds = 1
 	}
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		s.SkipCheck() // full nodes do not converge
@@ -157,7 +158,8 @@ func TestReadyWithoutEntriesIsReported(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+			shortrun.OnlyRows(t, "writer returns")
+			gossiptest.RunSeeds(t, shortrun.Size(1, 3), func(s *gossiptest.Sim) {
 				s.SkipCheck() // full nodes do not converge
 				var log *nodetest.Log
 				c := gossiptest.NewCluster(s, joiner+1, func(h *gossiptest.Host) *gossip.Gossip {

@@ -11,8 +11,10 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -24,13 +26,13 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 	ends := func(err error) func(*gossip.Config) {
 		return func(cfg *gossip.Config) {
 			good := cfg.Transport
-			cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-				OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+			cfg.Transport = &gossipfake.Transport{Base: good,
+				DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 					link, dialErr := good.Dial(ctx, to)
 					if dialErr != nil {
 						return nil, dialErr
 					}
-					return &nodetest.BrokenLink{Link: link, OnRecv: func() ([]byte, error) {
+					return &gossipfake.Link{Base: link, RecvFunc: func() ([]byte, error) {
 						return nil, fmt.Errorf("%w: %w", transport.ErrClosed, err)
 					}}, nil
 				}}
@@ -54,8 +56,8 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 			is:   gossip.ErrOtherCluster},
 		{name: "timeout", change: func(cfg *gossip.Config) {
 			cfg.Timers.Dial = 4 * time.Second // the default of 5s would race with the first warning
-			cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-				OnDial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
+			cfg.Transport = &gossipfake.Transport{Base: cfg.Transport,
+				DialFunc: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}}
@@ -112,7 +114,7 @@ func TestIsolationWarningNamesLastRefusal(t *testing.T) {
 		start(t, cfg)
 		pass(time.Second)
 		mustAdd(t, g, "k", strings.Repeat("v", 101))
-		pass(time.Hour)
+		pass(shortrun.Size(2*time.Minute, time.Hour))
 		warnings := log.Records("no link to any peer", slog.LevelWarn)
 		for _, w := range warnings {
 			if why := w.Attrs["why"].String(); !strings.Contains(why, "n1: gossip: peer misbehaved") {
@@ -193,8 +195,8 @@ func TestFirstNodeLogsNoWarning(t *testing.T) {
 				cfg := config(net, 1)
 				cfg.Resolvers = resolvers
 				good := cfg.Transport
-				cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-					OnDial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
+				cfg.Transport = &gossipfake.Transport{Base: good,
+					DialFunc: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
 						return good.Dial(ctx, good.Addr())
 					}}
 				log := recordLog(&cfg)

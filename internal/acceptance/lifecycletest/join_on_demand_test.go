@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -76,6 +77,7 @@ func TestJoinMergesClusters(t *testing.T) {
 	for _, size := range []gossip.NodeID{1, 2, 8} {
 		for _, maxPeers := range []int{0, 2} {
 			t.Run(fmt.Sprintf("size=%d/MaxPeers=%d", size, maxPeers), func(t *testing.T) {
+				shortrun.OnlyRows(t, "size=1/MaxPeers=0", "size=2/MaxPeers=2")
 				bubble(t, func(t *testing.T, net *gossiptest.Network) {
 					limit := func(c *gossip.Config) { c.MaxPeers = maxPeers }
 					a, b := island(t, net, 1, size, limit), island(t, net, 21, 20+size, limit)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -52,8 +53,8 @@ func TestPairsMergeBehindOneName(t *testing.T) {
 		for id := range gossip.NodeID(4) {
 			cfg := withResolver(net, id+1, resolver.Static(service))
 			good, calls := cfg.Transport, 0
-			cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-				OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+			cfg.Transport = &gossipfake.Transport{Base: good,
+				DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 					if to == service {
 						behind := id ^ 1
 						calls++

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -73,8 +74,8 @@ func TestJoinDespiteDNSFailure(t *testing.T) {
 // withDialAlias wraps t so that dialing the TCP address name reaches the given in-memory node. Other addresses are dialed
 // unchanged.
 func withDialAlias(t transport.Transport, name, node string) transport.Transport {
-	return &nodetest.BrokenTransport{Transport: t,
-		OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	return &gossipfake.Transport{Base: t,
+		DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 			if to == transport.MakeAddr("tcp", name) {
 				to = transport.MakeAddr("mem", node)
 			}
@@ -123,8 +124,8 @@ func TestJoinAfterSeedNameAppears(t *testing.T) {
 			cfg := config(network, id+1)
 			cfg.Resolvers = []resolver.Resolver{seed}
 			inner := cfg.Transport
-			cfg.Transport = &nodetest.BrokenTransport{Transport: inner,
-				OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+			cfg.Transport = &gossipfake.Transport{Base: inner,
+				DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 					if to == name {
 						dialed.Add(1)
 					}

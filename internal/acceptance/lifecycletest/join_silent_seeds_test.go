@@ -11,8 +11,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -99,7 +101,7 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 				nodetest.MustAdd(t, c.App(0).Gossip, "config", "x")
 				s.RunFor(10 * time.Second)
 
-				for start := range 20 {
+				for start := range shortrun.Size(3, 20) {
 					c.Start(client)
 					g := c.App(client)
 					joined, err := hook.Of(g).WaitJoined(s.Context())
@@ -114,19 +116,6 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 			})
 		})
 	}
-}
-
-// An unroutedTransport fails every dial immediately while isDown returns true, like a machine that has no route yet.
-type unroutedTransport struct {
-	transport.Transport
-	isDown func() bool
-}
-
-func (t unroutedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	if t.isDown() {
-		return nil, errors.New("network is unreachable")
-	}
-	return t.Transport.Dial(ctx, to)
 }
 
 // A node whose network comes late has tried its only live seed in vain. The dials to join would need 40 s on average to
@@ -161,7 +150,13 @@ func TestSeedsAreSearchedAgainIfNetworkComesLate(t *testing.T) {
 					}
 					cfg.DialOnly = tt.dialOnly
 					if tt.unrouted {
-						cfg.Transport = unroutedTransport{cfg.Transport, func() bool { return s.Now() < upAt }}
+						base := cfg.Transport
+						cfg.Transport = &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+							if s.Now() < upAt {
+								return nil, errors.New("network is unreachable")
+							}
+							return base.Dial(ctx, to)
+						}}
 					}
 				})
 				silence(s, 1, client)

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -178,8 +179,8 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 	bootstrap := (*grapevine.Node).Bootstrap
 	besideStranger(t, func(n *neighborhood, m mismatch) {
 		for _, cfg := range []grapevine.Config{{Setup: bootstrap}, {DialOnly: true, Setup: bootstrap}, {WaitReady: true, Setup: bootstrap}} {
-			failed := 0
-			for range 20 {
+			starts, failed := shortrun.Size(2, 20), 0
+			for range starts {
 				switch err := n.start(60, 1, cfg); {
 				case errors.Is(err, m.want):
 					failed++
@@ -190,7 +191,7 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 				}
 			}
 			if failed > 8 {
-				n.s.Errorf("DialOnly %t, WaitReady %t: %d of 20 starts failed, want at most 8", cfg.DialOnly, cfg.WaitReady, failed)
+				n.s.Errorf("DialOnly %t, WaitReady %t: %d of %d starts failed, want at most 8", cfg.DialOnly, cfg.WaitReady, failed, starts)
 			}
 		}
 	})
@@ -200,7 +201,7 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 func TestRefusalFailsStart(t *testing.T) {
 	besideStranger(t, func(n *neighborhood, m mismatch) {
 		for _, tt := range []struct{ seeds, strangers, starts int }{{8, 1, 20}, {12, 12, 1}, {12, 9, 3}} {
-			for range tt.starts {
+			for range shortrun.Size(1, tt.starts) {
 				if err := n.start(tt.seeds, tt.strangers, grapevine.Config{}); !errors.Is(err, m.want) {
 					n.s.Errorf("%d of %d seeds refuse: Start = %v, want %v", tt.strangers, tt.seeds, err, m.want)
 				}
@@ -213,7 +214,7 @@ func TestRefusalFailsStart(t *testing.T) {
 // Status.Attempts cannot hold all seeds.
 func TestRefusedNodeAmongSilentSeedsIsNotReady(t *testing.T) {
 	besideStranger(t, func(n *neighborhood, m mismatch) {
-		for range 3 {
+		for range shortrun.Size(1, 3) {
 			err := n.start(130, 1, grapevine.Config{WaitReady: true})
 			if err == nil || !strings.Contains(err.Error(), "stranger0") {
 				n.s.Errorf("Start = %v, want an error that names the seed stranger0", err)

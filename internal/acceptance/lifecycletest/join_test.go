@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -157,8 +158,8 @@ func TestNodeJoinsAfterFailedDial(t *testing.T) {
 					"bad"), transport.MakeAddr("mem", "n1"))}
 				good := cfg.Transport
 				var tried atomic.Bool
-				cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-					OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+				cfg.Transport = &gossipfake.Transport{Base: good,
+					DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 						if !tried.Swap(true) { // for the first dial only
 							return tt.dial(ctx)
 						}
@@ -235,8 +236,8 @@ func TestHangingDialsAreBounded(t *testing.T) {
 		good := cfg.Transport
 		answer := make(chan struct{})
 		var hanging atomic.Int64
-		cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-			OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		cfg.Transport = &gossipfake.Transport{Base: good,
+			DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 				hanging.Add(1)
 				<-answer
 				return good.Dial(context.WithoutCancel(ctx), to)

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -108,7 +109,7 @@ func TestWaitJoinedWaitsForClusterState(t *testing.T) {
 // TestJoinDespiteSilentSeeds uses one live seed and three that accept connections but never respond. WaitJoined
 // must still return within two seconds.
 func TestJoinDespiteSilentSeeds(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range shortrun.Size[uint64](3, 20) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			live := config(net, 1)
 			mustAdd(t, start(t, live), "k", "v")

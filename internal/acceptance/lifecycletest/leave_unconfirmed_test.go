@@ -9,7 +9,9 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -17,7 +19,7 @@ import (
 func TestLeaveDuringCut(t *testing.T) {
 	seeds := 30
 	if testing.Short() {
-		seeds = 3
+		seeds = 1
 	}
 	for _, tt := range []struct {
 		name       string
@@ -36,6 +38,7 @@ func TestLeaveDuringCut(t *testing.T) {
 		{name: "the only hub", hosts: 3, isDialOnly: func(host int) bool { return host != 2 }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "draining", "the confirming peer crashes", "the only hub")
 			gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 				s.SkipCheck() // the node that has left no longer converges
 				c := gossiptest.NewCluster(s, tt.hosts, func(h *gossiptest.Host) *gossip.Gossip {
@@ -106,7 +109,7 @@ func leaveAsSecondProcess(t *testing.T, isReachable bool, watch time.Duration, m
 				cfg.NodeID = memberID
 			}
 			if !isReachable {
-				cfg.MaxPeers, cfg.Transport = 4, firewalled{cfg.Transport, transport.MakeAddr("sim", "n7")}
+				cfg.MaxPeers, cfg.Transport = 4, firewalled(cfg.Transport, transport.MakeAddr("sim", "n7"))
 			}
 			return nodetest.New(s, cfg)
 		})
@@ -126,19 +129,14 @@ func leaveAsSecondProcess(t *testing.T, isReachable bool, watch time.Duration, m
 	})
 }
 
-// A firewalled transport cannot dial one address.
-type firewalled struct {
-	transport.Transport
-	blocked transport.Addr
-}
-
-func (f firewalled) Unwrap() transport.Transport { return f.Transport }
-
-func (f firewalled) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	if to == f.blocked {
-		return nil, errors.New("connection refused")
-	}
-	return f.Transport.Dial(ctx, to)
+// firewalled returns a transport that cannot dial one address.
+func firewalled(base transport.Transport, blocked transport.Addr) transport.Transport {
+	return &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		if to == blocked {
+			return nil, errors.New("connection refused")
+		}
+		return base.Dial(ctx, to)
+	}}
 }
 
 // A member crashes, restarts at the address of another seed while it is cut off, leaves, and keeps running. Its refusals there
@@ -185,7 +183,7 @@ func TestLeaveAtNewAddress(t *testing.T) {
 // A node is cut off while a peer is stopping, so the last link that it loses may be the one to that peer. It must not take itself for
 // the last node of a scale-down.
 func TestCutWhilePeerStops(t *testing.T) {
-	gossiptest.RunSeeds(t, 30, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(2, 30), func(s *gossiptest.Sim) {
 		s.SkipCheck() // the cut does not heal
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, h.Config())} })
 		s.RunFor(10 * time.Second)
@@ -203,7 +201,7 @@ func TestCutWhilePeerStops(t *testing.T) {
 // Each host loses power as soon as its node has shut down, so the last link of the last node may time out too. A member that has
 // failed long before must not make that look like a partition.
 func TestLastNodeAfterPowerOffs(t *testing.T) {
-	gossiptest.RunSeeds(t, 10, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(1, 10), func(s *gossiptest.Sim) {
 		s.SkipCheck() // no node remains
 		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, h.Config())} })
 		s.RunFor(10 * time.Second)

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -105,8 +106,8 @@ func TestD17ShutdownIsBounded(t *testing.T) {
 				return nil, nil
 			}),
 		}
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-			OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		cfg.Transport = &gossipfake.Transport{Base: cfg.Transport,
+			DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 				hang()
 				return nil, errors.New("too late")
 			}}

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
@@ -100,8 +101,8 @@ func TestBothEntryPointsReportAWrongCluster(t *testing.T) {
 					cfg.ClusterID = tt.cluster
 					cfg.Resolvers = []resolver.Resolver{resolver.Static(seed.Transport.Addr())}
 					if tt.dialErr != nil {
-						cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-							OnDial: func(context.Context, transport.Addr) (transport.Link, error) { return nil, tt.dialErr }}
+						cfg.Transport = &gossipfake.Transport{Base: cfg.Transport,
+							DialFunc: func(context.Context, transport.Addr) (transport.Link, error) { return nil, tt.dialErr }}
 					}
 					if tt.silence > 0 {
 						net.Partition([]transport.Addr{seed.Transport.Addr()})

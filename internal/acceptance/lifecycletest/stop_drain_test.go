@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -18,7 +19,7 @@ func TestStopFlushesLastWritesToPeers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		others := []*gossip.Gossip{start(t, config(net, 1)), start(t, config(net, 2)),
 			start(t, config(net, 3))}
-		for i := range 20 {
+		for i := range shortrun.Size(2, 20) {
 			g, stop := startStop(t, config(net, 4))
 			pass(time.Duration(i+1) * 100 * time.Millisecond)
 			for j := range 1000 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -86,8 +87,8 @@ func TestDialTimeoutIsReportedAsTimeout(t *testing.T) {
 		cfg := config(net, 1)
 		cfg.Timers.Dial = 200 * time.Millisecond // expires before the member is suspected
 		log := recordLog(&cfg)
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-			OnDial: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
+		cfg.Transport = &gossipfake.Transport{Base: cfg.Transport,
+			DialFunc: func(ctx context.Context, _ transport.Addr) (transport.Link, error) {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}}
@@ -125,8 +126,8 @@ func TestSuspicionNamesDialError(t *testing.T) {
 			log := recordLog(&cfg)
 			good := cfg.Transport
 			expired := false
-			cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-				OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+			cfg.Transport = &gossipfake.Transport{Base: good,
+				DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 					if expired && tt.err != nil {
 						return nil, fmt.Errorf("dial %s: %w", to, tt.err)
 					}
@@ -179,7 +180,9 @@ func TestSharedAddressIsLogged(t *testing.T) {
 		}
 		for id := range gossip.NodeID(2) {
 			cfg := config(net, id+20)
-			cfg.Transport = inContainer{cfg.Transport}
+			cfg.Transport = &gossipfake.Transport{Base: cfg.Transport, AddrFunc: func() transport.Addr {
+				return transport.MakeAddr("mem", "172.17.0.2") // as in a container
+			}}
 			start(t, cfg)
 		}
 		pass(time.Hour)
@@ -191,11 +194,6 @@ func TestSharedAddressIsLogged(t *testing.T) {
 	})
 }
 
-// inContainer is a transport that advertises an address which other nodes advertise, too.
-type inContainer struct{ transport.Transport }
-
-func (inContainer) Addr() transport.Addr { return transport.MakeAddr("mem", "172.17.0.2") }
-
 // TestUnauthorizedDialIsLoggedAsWarning makes a node with links dial a peer that it cannot
 // authenticate.
 func TestUnauthorizedDialIsLoggedAsWarning(t *testing.T) {
@@ -206,8 +204,8 @@ func TestUnauthorizedDialIsLoggedAsWarning(t *testing.T) {
 			cfg := config(net, id)
 			log = recordLog(&cfg)
 			good, other := cfg.Transport, transport.MakeAddr("mem", fmt.Sprint("n", 5-id))
-			cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-				OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+			cfg.Transport = &gossipfake.Transport{Base: good,
+				DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 					if to == other {
 						return nil, fmt.Errorf("dial %s: %w", to, transport.ErrUnauthorized)
 					}
@@ -230,8 +228,8 @@ func TestNodeWithoutFileDescriptorsSuspectsNobody(t *testing.T) {
 		log := recordLog(&cfg)
 		good := cfg.Transport
 		full := false
-		cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-			OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		cfg.Transport = &gossipfake.Transport{Base: good,
+			DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 				if full {
 					return nil, fmt.Errorf("dial %s: %w", to, syscall.EMFILE)
 				}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -188,7 +189,7 @@ func TestTooLargeFrameIsLoggedAsWarning(t *testing.T) {
 		began := time.Now()
 		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
 			OnAccept: func(link transport.Link) transport.Link {
-				return &nodetest.BrokenLink{Link: link, OnRecv: func() ([]byte, error) {
+				return &gossipfake.Link{Base: link, RecvFunc: func() ([]byte, error) {
 					frame, err := link.Recv()
 					if err == nil && time.Since(began) > 5*time.Second {
 						return nil, fmt.Errorf("%w: %w", transport.ErrClosed,

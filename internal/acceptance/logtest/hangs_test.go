@@ -17,7 +17,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -53,6 +55,7 @@ func wantNoWarning(t *testing.T, log *nodetest.Log) {
 func TestClockThatIsSetBackIsLogged(t *testing.T) {
 	for _, step := range []time.Duration{-time.Hour, -10 * time.Second, -time.Second, time.Hour} {
 		t.Run(step.String(), func(t *testing.T) {
+			shortrun.OnlyRows(t, "-10s")
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				var offset atomic.Int64
 				cfg := config(net, 1)
@@ -64,7 +67,7 @@ func TestClockThatIsSetBackIsLogged(t *testing.T) {
 					pass(0)
 					log.Reset()
 					offset.Add(int64(step))
-					for range 90 {
+					for range shortrun.Size(2, 90) {
 						mustAdd(t, g, "after", "")
 						pass(time.Minute)
 					}
@@ -131,7 +134,7 @@ func TestStuckCodeIsNamed(t *testing.T) {
 			cfg.Observer = &gossip.Observer{LinkUp: func(gossip.Peer) { block() }}
 		}},
 		{name: "Admission", want: "Admission.NodeID", configure: func(cfg *gossip.Config, block func()) {
-			cfg.Transport = namingTransport{cfg.Transport}
+			cfg.Transport = transport.Wrap(cfg.Transport, withIdentity)
 			cfg.Admission.NodeID = func(string) gossip.NodeID { block(); return 1 }
 		}},
 		{name: "Resolver", want: "Resolver.Resolve", configure: func(cfg *gossip.Config, block func()) {
@@ -141,7 +144,7 @@ func TestStuckCodeIsNamed(t *testing.T) {
 			})}
 		}},
 		{name: "Dial", want: "Transport.Dial", configure: func(cfg *gossip.Config, block func()) {
-			cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport, OnDial: func(context.Context, transport.Addr) (transport.Link, error) {
+			cfg.Transport = &gossipfake.Transport{Base: cfg.Transport, DialFunc: func(context.Context, transport.Addr) (transport.Link, error) {
 				block()
 				return nil, errors.New("no route")
 			}}
@@ -167,7 +170,7 @@ func TestStuckCodeIsNamed(t *testing.T) {
 				if tc.act != nil {
 					tc.act(t, g, peer, block)
 				}
-				pass(10 * time.Minute)
+				pass(shortrun.Size(2*time.Minute, 10*time.Minute))
 				wantOneLine(t, log, stuck, tc.want, "hint=")
 			})
 		})
@@ -194,23 +197,13 @@ func TestCallbacksThatGetStuckInTurnAreAllNamed(t *testing.T) {
 	})
 }
 
-// A namingTransport gives the peer of each link that it dials an authenticated name.
-type namingTransport struct{ transport.Transport }
-
-func (n namingTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	link, err := n.Transport.Dial(ctx, to)
-	if err != nil {
-		return nil, err
-	}
-	return namedLink{link}, nil
-}
-
-type namedLink struct{ transport.Link }
-
-func (k namedLink) Peer() transport.Peer {
-	p := k.Link.Peer()
-	p.Identity = "n1"
-	return p
+// withIdentity gives the peer of a link an authenticated name.
+func withIdentity(link transport.Link) transport.Link {
+	return &gossipfake.Link{Base: link, PeerFunc: func() transport.Peer {
+		p := link.Peer()
+		p.Identity = "n1"
+		return p
+	}}
 }
 
 func TestSlowCodeIsNotStuck(t *testing.T) {
@@ -320,6 +313,7 @@ func TestStopFromInsideIsNamed(t *testing.T) {
 	for name, stop := range stops {
 		for _, from := range []string{"call handler", "callback"} {
 			t.Run(name+" from a "+from, func(t *testing.T) {
+				shortrun.OnlyRows(t, "Shutdown from a call handler", "Close from a callback", "Shutdown with a deadline from a call handler")
 				bubble(t, func(t *testing.T, net *gossiptest.Network) {
 					peer := gossiptest.StartNode(t, net, grapevine.Config{Cluster: "test"})
 					log := new(nodetest.Log)
@@ -339,7 +333,7 @@ func TestStopFromInsideIsNamed(t *testing.T) {
 						}, nil))
 						go peer.Call(t.Context(), n.GetNodeID(), "quit", nil)
 					}
-					pass(10 * time.Minute)
+					pass(shortrun.Size(2*time.Minute, 10*time.Minute))
 
 					switch {
 					case name == "Leave":

@@ -187,7 +187,7 @@ func (c cell) mayStopNode() bool {
 	return c.kind == closes || c.isClock || c.name == "transport.Transport.Accept" || isOnAcceptGoroutine && c.kind == exits
 }
 
-// TestMistakes runs every cell of the table. Under -short, it runs two for each row.
+// TestMistakes runs every cell of the table. Under -short, it runs one for each row.
 func TestMistakes(t *testing.T) {
 	totals := map[string]int{}
 	for i, r := range rows {
@@ -200,7 +200,7 @@ func TestMistakes(t *testing.T) {
 			}
 		}
 		if testing.Short() {
-			cells = []cell{cells[i%6], cells[6+i%(len(cells)-6)]} // a panic or an exit, and one other
+			cells = []cell{cells[5*i%len(cells)]} // successive rows get different kinds and onsets
 		}
 		for _, c := range cells {
 			result, _ := c.want()

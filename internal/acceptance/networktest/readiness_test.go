@@ -214,29 +214,6 @@ func TestJoinWhenRefusedEntriesAreGone(t *testing.T) {
 	})
 }
 
-// A new pod has no network for its first seconds, because its sidecar is not ready.
-func TestDeployWhileSidecarsStartLate(t *testing.T) {
-	for _, tt := range []struct {
-		pods int
-		late time.Duration
-	}{{1, 3 * time.Second}, {3, 10 * time.Second}} {
-		t.Run(fmt.Sprint(tt.pods, " pods"), func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
-				d.with = []podOption{waitReady}
-				old := d.grow(tt.pods)
-				must(t, old[0].fill("row:", 100, 10))
-				time.Sleep(time.Second)
-				for _, p := range old {
-					if got := d.start(lateSidecar(tt.late)).count("row:"); got != 100 {
-						t.Errorf("a pod is ready with %d of 100 rows", got)
-					}
-					must(t, d.close(p))
-				}
-			})
-		})
-	}
-}
-
 // A job that writes something and ends has either done so, or gets an error.
 func TestJobWithALateSidecar(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
@@ -258,36 +235,6 @@ func TestJobWithALateSidecar(t *testing.T) {
 		if got.get("all") != 1 {
 			t.Errorf("the subscriber got %v, want the job's event", got)
 		}
-	})
-}
-
-// New pods that reach only each other conclude that they have caught up, but they must not become ready.
-func TestIsolatedPodsAreNotReady(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
-	deploy(t, func(t *testing.T, d *deployment) {
-		d.rate = 8 * mbit
-		old := d.grow(3)
-		must(t, old[0].fill("row:", 800, 10_000))
-		time.Sleep(30 * time.Second)
-		d.isolate(old...)
-		fresh := d.grow(8, unawaited)
-		time.Sleep(2 * time.Minute)
-		for _, p := range fresh {
-			wantNotReady(t, p.CheckReady(), old[0].m.addr)
-			if !hook.Of(p).IsCaughtUp() {
-				t.Error("the pod has not caught up with the other new pods")
-			}
-		}
-		d.isolate()
-		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
-		defer cancel()
-		eachPod(fresh, func(_ int, p *pod) {
-			if err := p.WaitReady(ctx); err != nil || p.count("row:") != 800 {
-				t.Errorf("after the partition, WaitReady returns %v with %d of 800 rows", err, p.count("row:"))
-			}
-		})
 	})
 }
 
@@ -442,37 +389,6 @@ func TestWholeClusterStartsTogether(t *testing.T) {
 			}
 		})
 		t.Log("all pods are ready after", time.Since(began))
-	})
-}
-
-// After a full stop, the half of the pods whose disks are out of date starts first.
-func TestStaleDisksAreNotReady(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
-		var disks []podOption
-		var pods []*pod
-		for i := range 4 {
-			disks = append(disks, podDisk())
-			pods = append(pods, d.start(podName(fmt.Sprint("db-", i)), disks[i]))
-		}
-		for i, p := range pods {
-			must(t, p.fill(fmt.Sprint("row:", i, ":"), 10, 10))
-			must(t, d.shutDown(p))
-		}
-		d.with = []podOption{podSeeds(seeds(5, 6, 7, 8)...), waitReady, unawaited}
-		for i := range pods {
-			pods[i] = d.start(podName(fmt.Sprint("db-", i)), disks[i])
-			if i < 3 {
-				time.Sleep(2 * time.Minute)
-				wantNotReady(t, pods[0].CheckReady(), "bootstrap")
-			}
-		}
-		eachPod(pods, func(_ int, p *pod) {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
-			if err := p.WaitReady(ctx); err != nil || p.count("row:") != 40 {
-				t.Errorf("WaitReady returns %v with %d of 40 rows", err, p.count("row:"))
-			}
-		})
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // TestRestartFromDisk persists the prefix of the announcements, and restarts pods that have no users.
@@ -21,7 +22,7 @@ func TestRestartFromDisk(t *testing.T) {
 		f.connect(1, "chat:online:b", 50)
 		f.s.RunFor(5 * time.Second)
 		leaves := f.countLeaves(0, "chat:")
-		for i := 2; i < 5; i++ {
+		for i := 2; i < shortrun.Size(3, 5); i++ {
 			f.Crash(i)
 			f.inject(fault.Fault{Kind: fault.Partition, Nodes: []int{i}, For: 31 * time.Second})
 			f.Start(i) // waits 25 s for the former members
@@ -67,6 +68,7 @@ func TestSkipUnchangedReplacesAnnouncement(t *testing.T) {
 func TestKeepWhenCutOff(t *testing.T) {
 	for name, opts := range map[string][]option{"member": nil, "dial-only": {dialOnlyFrom(3)}} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "member")
 			play(t, 4, opts, func(f fleet) {
 				backends := gossip.NewKey("backend", gossip.JSON[int](), nil)
 				var withdraw [3]func()
@@ -127,6 +129,7 @@ func TestDialOnlyNodeIsCutOff(t *testing.T) {
 func TestDialOnlyNodeReturns(t *testing.T) {
 	for _, how := range []string{"logout", "crash"} {
 		t.Run(how, func(t *testing.T) {
+			shortrun.OnlyRows(t, "logout")
 			play(t, 5, []option{dialOnlyFrom(3)}, func(f fleet) {
 				leave := f.connect(3, "online:", 10)
 				f.s.RunFor(time.Second)
@@ -171,6 +174,7 @@ func TestReplacementDoesNotFit(t *testing.T) {
 	for limit, l := range map[string]gossip.Limits{"Bytes": {Bytes: 64 << 10}, "Value": {Value: 1024}} {
 		for how, end := range map[string]func(fleet, int){"crash": fleet.Crash, "restart": fleet.restart} {
 			t.Run(limit+"/"+how, func(t *testing.T) {
+				shortrun.OnlyRows(t, "Bytes/crash")
 				play(t, 3, []option{limits(l, 2)}, func(f fleet) {
 					f.connect(2, "online:", 1)
 					f.s.RunFor(time.Second)
@@ -203,6 +207,7 @@ func TestRevisionOfEndedAnnouncement(t *testing.T) {
 		"shutdown": func(f fleet) { f.shutDown(2) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "restart")
 			play(t, 4, nil, func(f fleet) {
 				f.shutDown(3)
 				f.connect(2, "code:", 1)

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // wantHidden waits for d, and checks the number of hidden entries on the given pods.
@@ -44,11 +45,9 @@ func TestCrashLoop(t *testing.T) {
 		"Bytes": {Bytes: 256 << 10}, "Infos": {Infos: 1000}, "WriterBytes": {WriterBytes: 256 << 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() && name != "Bytes" {
-				t.Skip("with -short, only one limit is tested")
-			}
+			shortrun.OnlyRows(t, "Bytes")
 			play(t, 3, []option{limits(l)}, func(f fleet) {
-				for run := range 4 {
+				for run := range shortrun.Size(2, 4) {
 					f.connect(2, fmt.Sprintf("socket:%d-", run), 700)
 					f.wantCount(time.Second, "socket:", 700)
 					f.Crash(2)
@@ -68,6 +67,7 @@ func TestCrashLoop(t *testing.T) {
 func TestHiddenEntriesAreAccountedFor(t *testing.T) {
 	for name, l := range map[string]gossip.Limits{"Bytes": {Bytes: 256 << 10}, "Infos": {Infos: 1000}} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "Infos")
 			play(t, 3, []option{limits(l)}, func(f fleet) {
 				id := f.App(2).GetNodeID()
 				f.connect(2, "online:", 700)
@@ -127,6 +127,7 @@ func TestForget(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "by a pod that stops", "partitioned")
 			play(t, 3, []option{limits(gossip.Limits{Tombstones: 100})}, func(f fleet) {
 				id := f.App(2).GetNodeID()
 				f.connect(2, "online:", 300)
@@ -213,6 +214,7 @@ func TestShutdownHandsOver(t *testing.T) {
 		"Close":                 func(f fleet, _ func()) { f.must(f.Stop(1)) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "Shutdown")
 			play(t, 3, nil, func(f fleet) {
 				f.connect(0, "online:", 300)
 				f.s.RunFor(time.Second)

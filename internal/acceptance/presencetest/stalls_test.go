@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -74,6 +75,7 @@ func TestUsersVanishInBatches(t *testing.T) {
 	const users, most = 5000, 1024
 	for name, end := range endings {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "failure")
 			nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				clk := &samplingClock{Clock: clock.System()}
 				o := newOutage(t, net, clk, users)

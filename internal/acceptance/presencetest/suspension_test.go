@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A sleeper is the clock of a machine that can be suspended. Its monotonic time and its timers do not count the time slept.
@@ -184,6 +185,7 @@ func TestWrongClockIsNoSuspension(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "starts behind and is set")
 			laptop := new(sleeper)
 			laptop.behind.Store(int64(tt.behind))
 			play(t, 3, []option{laptop.of(1)}, func(f fleet) {

@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -102,9 +103,7 @@ func TestShortOutageLosesNoLogout(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if testing.Short() && name != "visitors" && name != "jobs, size" {
-				t.Skip("with -short, each budget is filled in only one way")
-			}
+			shortrun.OnlyRows(t, "visitors")
 			play(t, 3, []option{limits(tt.limits)}, func(f fleet) {
 				leave := f.connect(0, "online:", 150)
 				f.s.RunFor(time.Minute)
@@ -174,6 +173,7 @@ func TestLongOutageIsReported(t *testing.T) {
 
 // TestReturningNodeEvictsToo has a backlog that takes several frames, and that exceeds the returning pod's budget.
 func TestReturningNodeEvictsToo(t *testing.T) {
+	nodetest.SkipIfShort(t, "sends megabytes")
 	play(t, 2, []option{limits(gossip.Limits{Bytes: 1 << 20}, 0), limits(gossip.Limits{Tombstones: 100}, 1)}, func(f fleet) {
 		leave := f.connect(0, "online:", 20)
 		f.s.RunFor(time.Second)
@@ -193,6 +193,7 @@ func TestReturningNodeEvictsToo(t *testing.T) {
 // TestMissedLogoutsDoNotSpread lets both sides of a partition fill up while pod 2 lists users who have left. Once there is room,
 // the pods ask each other for old writes again.
 func TestMissedLogoutsDoNotSpread(t *testing.T) {
+	nodetest.SkipIfShort(t, "fills three nodes")
 	play(t, 3, []option{limits(gossip.Limits{Bytes: 128 << 10, Tombstones: 100})}, func(f fleet) {
 		leave := f.connect(0, "online:", 20)
 		f.s.RunFor(time.Second)
@@ -255,6 +256,7 @@ func TestLargerBudgetHidesNobody(t *testing.T) {
 func TestLongOutageHidesNobody(t *testing.T) {
 	for _, opened := range []string{"before", "during"} {
 		t.Run("tabs opened "+opened, func(t *testing.T) {
+			shortrun.OnlyRows(t, "tabs opened during")
 			// The outage is too short for pod 2 to hide the entries of pod 0, which would be another reason to restore its own.
 			play(t, 3, []option{limits(gossip.Limits{Bytes: 64 << 10})}, func(f fleet) {
 				f.connect(2, "online:", 20)
