@@ -29,6 +29,9 @@ type Host struct {
 
 	attached atomic.Pointer[attachedStores] // nil until a node has a store other than that of the host
 
+	// advertised holds the address of the host's latest node with a transport of the application, by network. It outlasts the runs.
+	advertised map[string]transport.Addr
+
 	tcp        transport.Addr // see Deploy; it is set before the first run, and read without a lock
 	rejections int            // the calls of Reject that have not ended
 
@@ -77,7 +80,7 @@ type Run struct {
 	hasBooted  bool           // see NoteBooted
 	onBoot     []func()       // wake the callers of AwaitBoot
 	onKill     []func()       // see Clock.OnKill
-	onExit     []func()       // see Broker.OnExit
+	onExit     []func()       // see Clock.AttachTransport
 	joins      []func()       // callbacks that wake callers of Join when the function has returned
 	timers     []*timer       // armed timers
 	starting   []*func()      // goroutines that have not started yet
@@ -326,10 +329,7 @@ func (r *Run) kill() {
 		go p.f() // the command has no effect now, but its caller may be waiting for a reply
 	}
 	r.posts = nil
-	for _, f := range r.onExit {
-		f()
-	}
-	r.onExit = nil
+	r.announceExit()
 	r.stop()
 }
 
