@@ -22,7 +22,7 @@ func (b *Broker) Turn(ctx context.Context, r *Run, name string, f func()) error 
 }
 
 // OnExit arranges for f to be called when r crashes or halts.
-func (b *Broker) OnExit(r *Run, f func()) { r.onExit = append(r.onExit, f) }
+func (b *Broker) OnExit(r *Run, f func()) { r.brokerEnds = append(r.brokerEnds, f) }
 
 // After calls f after d.
 func (b *Broker) After(d time.Duration, f func()) { b.net.After(d, f) }

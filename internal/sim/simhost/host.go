@@ -81,6 +81,7 @@ type Run struct {
 	onBoot     []func()       // wake the callers of AwaitBoot
 	onKill     []func()       // see Clock.OnKill
 	onExit     []func()       // see Clock.AttachTransport
+	brokerEnds []func()       // see Broker.OnExit
 	joins      []func()       // callbacks that wake callers of Join when the function has returned
 	timers     []*timer       // armed timers
 	starting   []*func()      // goroutines that have not started yet
@@ -329,6 +330,10 @@ func (r *Run) kill() {
 		go p.f() // the command has no effect now, but its caller may be waiting for a reply
 	}
 	r.posts = nil
+	for _, end := range r.brokerEnds {
+		end()
+	}
+	r.brokerEnds = nil
 	r.announceExit()
 	r.stop()
 }
