@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -41,6 +42,7 @@ func TestOperatorHandlerBootstrap(t *testing.T) {
 		{"GET", "bootstrap=false", http.StatusServiceUnavailable},
 	} {
 		t.Run(c.method+" "+c.query, func(t *testing.T) {
+			shortrun.OnlyRows(t, "POST bootstrap", "POST bootstrap=false", "POST bootstrap=no", "GET bootstrap")
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				created := make(chan *grapevine.Node)
@@ -95,6 +97,7 @@ func TestOnlyOperatorsEndTheWait(t *testing.T) {
 			waiting: http.StatusForbidden, ready: http.StatusForbidden, remedy: "localhost"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "probe from a load balancer", "another site")
 			synctest.Test(t, func(t *testing.T) {
 				const seed = "secret-seed"
 				operate := func(node *grapevine.Node) {

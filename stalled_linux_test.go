@@ -93,6 +93,7 @@ func TestStalledReadDoesNotHangStart(t *testing.T) {
 
 // TestStalledOpenDoesNotHangStart lets a lease on the lock file block filestore.Open in the kernel.
 func TestStalledOpenDoesNotHangStart(t *testing.T) {
+	nodetest.SkipIfShort(t, "waits five seconds of real time")
 	t.Parallel()
 	dir := t.TempDir()
 	lock, err := os.Create(filepath.Join(dir, "lock"))

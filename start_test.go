@@ -322,6 +322,7 @@ func TestRestartWithSameDir(t *testing.T) {
 }
 
 func TestLinksNoGRPC(t *testing.T) {
+	nodetest.SkipIfShort(t, "runs the go command")
 	out, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil || !strings.Contains(string(out), "streamtransport") {
 		t.Fatalf("go list: %v\n%s", err, out)

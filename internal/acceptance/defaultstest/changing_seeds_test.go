@@ -79,8 +79,10 @@ func TestNewResolverOfWaitingSeed(t *testing.T) {
 	}
 }
 
-// Each node passes the same, correct list to SetResolvers every second.
+// Each node passes the same, correct list to SetResolvers at intervals. A node that checks its seeds during a lookup waits for them
+// anew, so the interval differs from that of the checks. Otherwise the outcome would depend on their phase.
 func TestNewClusterWithRepeatedSetResolvers(t *testing.T) {
+	const interval = 1100 * time.Millisecond
 	type row struct {
 		size  int
 		delay time.Duration
@@ -94,7 +96,7 @@ func TestNewClusterWithRepeatedSetResolvers(t *testing.T) {
 				} else {
 					c.bare[i%tt.size].SetResolvers(list)
 				}
-				c.RunFor(time.Second / time.Duration(tt.size))
+				c.RunFor(interval / time.Duration(tt.size))
 			}
 			if got := c.countReady(); got != tt.size {
 				c.Errorf("only %d nodes are ready while the calls go on: %v", got, c.bare[tt.size-1].CheckReady())

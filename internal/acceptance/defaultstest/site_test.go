@@ -152,7 +152,7 @@ func (c *newCluster) startBare(name string, isDialOnly bool, resolvers ...resolv
 	}
 	g, err := c.Launch(c.address(machine), func(_ context.Context, h *gossiptest.Host) (*gossip.Gossip, error) {
 		cfg := h.Config()
-		cfg.ClusterID, cfg.Name, cfg.DialOnly, cfg.Resolvers, cfg.Store, cfg.KeepInfos = "demo", name, isDialOnly, resolvers, nil, nil
+		cfg.ClusterID, cfg.Name, cfg.DialOnly, cfg.Resolvers = "demo", name, isDialOnly, resolvers
 		return gossip.New(cfg)
 	}).Wait(0)
 	nodetest.Must(c, err)

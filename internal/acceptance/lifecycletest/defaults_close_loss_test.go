@@ -281,6 +281,7 @@ func TestStopWhileTheStoreLoadsReportsDroppedWrites(t *testing.T) {
 			s.plain("a")
 			g := s.bare("b", gossip.Config{Store: slowToLoad(time.Minute)}, "a")
 			s.must(tt.write(g.Gossip))
+			s.RunFor(0) // the simulator passes a call to the node in a step of its own
 			if err := g.StopRun(); !errors.Is(err, tt.want) {
 				s.Errorf("stop after %s = %v, want %v", name, err, tt.want)
 			}

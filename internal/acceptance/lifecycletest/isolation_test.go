@@ -145,7 +145,7 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 			t.Errorf("Status = %+v, want it Ready, without Attempts", s)
 		}
 		before := len(log.Records("no link to any peer", slog.LevelWarn))
-		pass(time.Hour)
+		pass(shortrun.Size(2*time.Minute, time.Hour))
 		if got := len(log.Records("no link to any peer", slog.LevelWarn)); got != before {
 			t.Errorf("%d warnings with a link, want none", got-before)
 		}
@@ -155,6 +155,7 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 // TestIsolationWarningIsBounded gives a node 100 dead seeds. The warning must list only eight of them, and
 // Status.Attempts only 64.
 func TestIsolationWarningIsBounded(t *testing.T) {
+	nodetest.SkipIfShort(t, "dials 100 seeds for a minute")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 2)
 		var addrs []transport.Addr

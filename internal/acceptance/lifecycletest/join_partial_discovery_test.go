@@ -47,6 +47,7 @@ func withResolver(net *gossiptest.Network, id gossip.NodeID, r resolver.Resolver
 // TestPairsMergeBehindOneName starts four nodes with one seed name, which first connects them in pairs and later
 // leads to any node. The pairs must merge into one cluster.
 func TestPairsMergeBehindOneName(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a quarter of an hour")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		service := transport.MakeAddr("mem", "service")
 		var nodes []*gossip.Gossip

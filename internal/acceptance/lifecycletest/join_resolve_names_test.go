@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -95,10 +96,10 @@ func TestNameKnownToDialerIsNotResolverError(t *testing.T) {
 		})}
 		cfg.Transport = withDialAlias(cfg.Transport, "n1.test:1", "n1")
 		g := start(t, cfg)
-		pass(time.Hour)
+		pass(shortrun.Size(2*time.Minute, time.Hour))
 		nodetest.WantOutgoing(t, g, 1)
 		if got := g.Stats().ResolverErrors; got != 1 {
-			t.Errorf("Stats counts %d resolver errors in an hour, want 1", got)
+			t.Errorf("Stats counts %d resolver errors, want 1", got)
 		}
 	})
 }

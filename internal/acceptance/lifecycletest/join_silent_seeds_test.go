@@ -162,7 +162,7 @@ func TestSeedsAreSearchedAgainIfNetworkComesLate(t *testing.T) {
 				silence(s, 1, client)
 				c.Start(0)
 
-				for start := range 10 {
+				for start := range shortrun.Size(2, 10) {
 					upAt = s.Now() + tt.late
 					s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: tt.late, Nodes: []int{client}})
 					c.Start(client)
@@ -219,7 +219,7 @@ func TestSearchOfSeedsIgnoresAnotherCluster(t *testing.T) {
 		for i := range strangers + 1 {
 			c.Start(i)
 		}
-		for start := range 10 {
+		for start := range shortrun.Size(1, 10) {
 			c.Start(client)
 			if err := c.App(client).WaitReady(s.Context()); err != nil || len(c.App(client).Status().Links) == 0 {
 				s.Errorf("start %d: WaitReady = %v, want nil and a link", start, err)

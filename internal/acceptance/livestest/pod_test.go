@@ -133,7 +133,7 @@ func (c shiftedDeadline) Deadline() (time.Time, bool) {
 // assemble starts a node with gossip.New, and waits until it is ready.
 func (p *pod) assemble(ctx context.Context, cfg grapevine.Config) (_ gossiptest.App, err error) {
 	c := cfg.Host.Config()
-	c.ClusterID, c.Name, c.DialOnly, c.Logger, c.Store, c.KeepInfos = cfg.Cluster, cfg.Name, cfg.DialOnly, cfg.Logger, cfg.Store, nil
+	c.ClusterID, c.Name, c.DialOnly, c.Logger, c.Store = cfg.Cluster, cfg.Name, cfg.DialOnly, cfg.Logger, cfg.Store
 	if c.Store != nil {
 		c.KeepInfos = []string{""}
 	}
@@ -198,7 +198,10 @@ func (p *pod) cut() {
 }
 
 // reject is like cut, but the dials are refused.
-func (p *pod) reject() { p.heals = append(p.heals, p.site.Reject(p.ip)) }
+func (p *pod) reject() {
+	p.heals = append(p.heals, p.site.Reject(p.ip))
+	p.site.RunFor(p.site.latency) // until the links have closed
+}
 
 // heal undoes cut, reject, spec.isCutOff and spec.isRejected.
 func (p *pod) heal() {
