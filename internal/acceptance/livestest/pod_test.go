@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -25,7 +25,7 @@ type spec struct {
 	grapevine.Config
 	ip         string
 	disk       storage.Store // nil means none
-	rate       int           // bytes per second of the machine's line; 0 means unlimited
+	rate       int           // bytes per second that the process receives on each link; 0 means unlimited
 	deadline   time.Duration // of the context of Start; 0 means none
 	shift      time.Duration // the offset of the clock on which that deadline is stated
 	isCutOff   bool          // its dials, and those to it, time out
@@ -33,6 +33,15 @@ type spec struct {
 	isBare     bool          // it calls gossip.New instead of grapevine.Start
 
 	wrap func(transport.Transport) transport.Transport // nil means that the node uses the transport of its machine
+}
+
+// throttle applies sp.rate to a link.
+func (sp spec) throttle(l transport.Link) transport.Link {
+	return &gossipfake.Link{Base: l, RecvFunc: func() ([]byte, error) {
+		frame, err := l.Recv()
+		time.Sleep(time.Duration(len(frame)) * time.Second / time.Duration(sp.rate))
+		return frame, err
+	}}
 }
 
 // A pod is one process with one node.
@@ -69,9 +78,6 @@ func (s *site) launch(sp spec) *pod {
 	if sp.isRejected {
 		p.reject()
 	}
-	if sp.rate > 0 {
-		s.Faults(fault.Fault{Kind: fault.HostRate, Nodes: []int{s.Index(p.ip)}, Amount: float64(sp.rate), At: s.Now(), For: forever})
-	}
 	if sp.Clock != nil {
 		s.SkipCheck() // the simulator does not schedule a node that has another clock
 	}
@@ -107,6 +113,8 @@ func (p *pod) start(ctx context.Context, h *gossiptest.Host, sp spec) (_ gossipt
 	switch {
 	case sp.isBare:
 		return p.assemble(ctx, cfg)
+	case sp.rate > 0:
+		cfg.Transport = transport.Wrap(h.Transport(), sp.throttle)
 	case sp.wrap != nil:
 		cfg.Transport = sp.wrap(h.Transport())
 	case p.site.broker != nil:
