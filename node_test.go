@@ -66,7 +66,7 @@ func TestJoin(t *testing.T) {
 
 // TestJoinOnHosts lets hosts without seeds join their neighbors, all at the same time.
 func TestJoinOnHosts(t *testing.T) {
-	gossiptest.RunSeeds(t, shortrun.Size(1, 5), func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(5, 1), func(s *gossiptest.Sim) {
 		const n = 6
 		c := gossiptest.NewCluster(s, n, simulated(grapevine.Config{Configure: func(c *gossip.Config) { c.Resolvers = nil }}))
 		ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
@@ -257,7 +257,7 @@ func TestWaitReadyRequiresSeeds(t *testing.T) {
 
 // The production configuration runs unchanged in a simulation, which must stay reproducible.
 func TestRollingRestartInSimulation(t *testing.T) {
-	gossiptest.RunSeeds(t, shortrun.Size(1, 3), func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(3, 1), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) *draining {
 			n, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "test", Name: h.String(), Host: h, WaitReady: true})
 			if err != nil {

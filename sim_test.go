@@ -61,7 +61,7 @@ func TestChaos(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			shortrun.OnlyRows(t, "disk")
-			gossiptest.RunSeeds(t, shortrun.Size(1, 2), func(s *gossiptest.Sim) {
+			gossiptest.RunSeeds(t, shortrun.Size(2, 1), func(s *gossiptest.Sim) {
 				c := gossiptest.NewCluster(s, 4, simulated(cfg))
 				s.Chaos(fault.Chaos{Count: 12})
 				s.RunFor(40 * time.Second)
@@ -76,7 +76,7 @@ func TestChaos(t *testing.T) {
 
 // A crash makes Start fail in a process that no longer exists. The call of Fatal that follows must not fail the test.
 func TestCrashDuringStart(t *testing.T) {
-	gossiptest.RunSeeds(t, shortrun.Size(1, 2), func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(2, 1), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, simulated(grapevine.Config{}))
 		s.Faults(
 			fault.Fault{Kind: fault.OneWay, At: s.Now(), For: 3 * time.Second, Nodes: []int{2}, To: []int{0, 1}},

@@ -79,7 +79,7 @@ func TestFixedSeedsKeepConfirmedWritesAcrossAScaleToZero(t *testing.T) {
 		var pods []*pod
 		for i := range 2 {
 			pods = append(pods, launchPod(d, i, time.Hour, podIPs(3)))
-			s.RunFor(shortrun.Size(time.Minute, 10*time.Minute))
+			s.RunFor(shortrun.Size(10*time.Minute, time.Minute))
 			for j, p := range pods {
 				if p.node.CheckReady() == nil {
 					s.Fatalf("pod %d is ready while %d of 3 pods run", j, len(pods))

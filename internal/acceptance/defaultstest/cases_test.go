@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // inWorld runs a script as a subtest, and then checks the promises of the search.
@@ -49,10 +50,7 @@ func TestChainOfNewNodesWaitsForTheFirstSeed(t *testing.T) {
 
 // Two nodes stop together some seconds into a partition. For some delays, they take the third for failed during their handover.
 func TestMemberThatFailsDuringTheHandoverIsReported(t *testing.T) {
-	step := 250 * time.Millisecond
-	if testing.Short() {
-		step = time.Second
-	}
+	step := shortrun.Size(250*time.Millisecond, time.Second)
 	for delay := 4 * time.Second; delay < 12*time.Second; delay += step {
 		inWorld(t, fmt.Sprint("after ", delay), func(w *world) {
 			a := w.run("a")

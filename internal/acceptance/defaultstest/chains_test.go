@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -79,11 +80,7 @@ func TestStrictNodesWaitForTheSeedsOfTheirSeeds(t *testing.T) {
 // TestRandomSeedGraphs starts empty nodes whose seeds are random, and then crashes or cuts off some of them. If the seeds of every
 // node lead to the absent holder, no node may become ready. Otherwise, and without a fault, all of them must.
 func TestRandomSeedGraphs(t *testing.T) {
-	graphs := 50
-	if testing.Short() {
-		graphs = 3
-	}
-	gossiptest.RunSeeds(t, graphs, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(50, 3), func(s *gossiptest.Sim) {
 		r := s.Rand()
 		names := numbered(2 + r.IntN(8))
 		size, seeds := len(names), map[string][]string{}

@@ -27,5 +27,5 @@
 // GOSSIPTEST_BASE chooses other seeds. A failure is shrunk to the writes, partitions and crashes that it needs, and its report
 // has the command that replays it:
 //
-//	GOSSIPTEST_RUNS=5000 go test -run='^TestReplacements$' ./internal/acceptance/defaultstest
+//	GOSSIPTEST_RUNS=1000 go test -run='^TestReplacements$' ./internal/acceptance/defaultstest
 package defaultstest

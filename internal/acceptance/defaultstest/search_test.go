@@ -16,12 +16,8 @@ func TestMain(m *testing.M) {
 }
 
 func TestReplacements(t *testing.T) {
-	runs := 100
-	if testing.Short() {
-		runs = 12
-	}
 	outcomes := map[uint64]map[outcome]bool{} // by seed, because a seed may run more than once
-	gossiptest.RunSeeds(t, runs, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(100, 12), func(s *gossiptest.Sim) {
 		p := newPlan(s.Rand())
 		s.Logf("the plan is %+v", p)
 		w := &world{site: newSite(s, p.latency)}

@@ -117,7 +117,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 					}()
 				}
 				slowest := time.Duration(0)
-				for range shortrun.Size(1, 5) {
+				for range shortrun.Size(5, 1) {
 					for i := range nodes {
 						mustStop(t, stops[i])
 						nodes[i], stops[i] = startStop(t, nodetest.ConfigWithResolver(network, gossip.NodeID(i+1)))

@@ -211,7 +211,7 @@ func TestWholeClusterClosesQuietly(t *testing.T) {
 // Unless a call has returned an error, all nodes must end up ready, and with every write.
 func TestDefaultsSurviveReplacements(t *testing.T) {
 	isChecked := map[uint64]bool{} // by seed, because a seed may run more than once
-	gossiptest.RunSeeds(t, shortrun.Size(1, 15), func(s *gossiptest.Sim) { isChecked[s.Seed()] = replaceAll(newSite(s), s.Rand()) })
+	gossiptest.RunSeeds(t, shortrun.Size(15, 1), func(s *gossiptest.Sim) { isChecked[s.Seed()] = replaceAll(newSite(s), s.Rand()) })
 	checked := 0
 	for _, is := range isChecked {
 		if is {

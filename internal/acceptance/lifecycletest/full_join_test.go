@@ -159,7 +159,7 @@ func TestReadyWithoutEntriesIsReported(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			shortrun.OnlyRows(t, "writer returns")
-			gossiptest.RunSeeds(t, shortrun.Size(1, 3), func(s *gossiptest.Sim) {
+			gossiptest.RunSeeds(t, shortrun.Size(3, 1), func(s *gossiptest.Sim) {
 				s.SkipCheck() // full nodes do not converge
 				var log *nodetest.Log
 				c := gossiptest.NewCluster(s, joiner+1, func(h *gossiptest.Host) *gossip.Gossip {

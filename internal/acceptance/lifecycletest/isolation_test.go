@@ -114,7 +114,7 @@ func TestIsolationWarningNamesLastRefusal(t *testing.T) {
 		start(t, cfg)
 		pass(time.Second)
 		mustAdd(t, g, "k", strings.Repeat("v", 101))
-		pass(shortrun.Size(2*time.Minute, time.Hour))
+		pass(shortrun.Size(time.Hour, 2*time.Minute))
 		warnings := log.Records("no link to any peer", slog.LevelWarn)
 		for _, w := range warnings {
 			if why := w.Attrs["why"].String(); !strings.Contains(why, "n1: gossip: peer misbehaved") {
@@ -145,7 +145,7 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 			t.Errorf("Status = %+v, want it Ready, without Attempts", s)
 		}
 		before := len(log.Records("no link to any peer", slog.LevelWarn))
-		pass(shortrun.Size(2*time.Minute, time.Hour))
+		pass(shortrun.Size(time.Hour, 2*time.Minute))
 		if got := len(log.Records("no link to any peer", slog.LevelWarn)); got != before {
 			t.Errorf("%d warnings with a link, want none", got-before)
 		}

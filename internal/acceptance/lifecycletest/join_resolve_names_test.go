@@ -96,7 +96,7 @@ func TestNameKnownToDialerIsNotResolverError(t *testing.T) {
 		})}
 		cfg.Transport = withDialAlias(cfg.Transport, "n1.test:1", "n1")
 		g := start(t, cfg)
-		pass(shortrun.Size(2*time.Minute, time.Hour))
+		pass(shortrun.Size(time.Hour, 2*time.Minute))
 		nodetest.WantOutgoing(t, g, 1)
 		if got := g.Stats().ResolverErrors; got != 1 {
 			t.Errorf("Stats counts %d resolver errors, want 1", got)

@@ -101,7 +101,7 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 				nodetest.MustAdd(t, c.App(0).Gossip, "config", "x")
 				s.RunFor(10 * time.Second)
 
-				for start := range shortrun.Size(3, 20) {
+				for start := range shortrun.Size(20, 3) {
 					c.Start(client)
 					g := c.App(client)
 					joined, err := hook.Of(g).WaitJoined(s.Context())
@@ -162,7 +162,7 @@ func TestSeedsAreSearchedAgainIfNetworkComesLate(t *testing.T) {
 				silence(s, 1, client)
 				c.Start(0)
 
-				for start := range shortrun.Size(2, 10) {
+				for start := range shortrun.Size(10, 2) {
 					upAt = s.Now() + tt.late
 					s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: tt.late, Nodes: []int{client}})
 					c.Start(client)
@@ -219,7 +219,7 @@ func TestSearchOfSeedsIgnoresAnotherCluster(t *testing.T) {
 		for i := range strangers + 1 {
 			c.Start(i)
 		}
-		for start := range shortrun.Size(1, 10) {
+		for start := range shortrun.Size(10, 1) {
 			c.Start(client)
 			if err := c.App(client).WaitReady(s.Context()); err != nil || len(c.App(client).Status().Links) == 0 {
 				s.Errorf("start %d: WaitReady = %v, want nil and a link", start, err)

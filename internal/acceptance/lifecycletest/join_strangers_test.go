@@ -179,7 +179,7 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 	bootstrap := (*grapevine.Node).Bootstrap
 	besideStranger(t, func(n *neighborhood, m mismatch) {
 		for _, cfg := range []grapevine.Config{{Setup: bootstrap}, {DialOnly: true, Setup: bootstrap}, {WaitReady: true, Setup: bootstrap}} {
-			starts, failed := shortrun.Size(2, 20), 0
+			starts, failed := shortrun.Size(20, 2), 0
 			for range starts {
 				switch err := n.start(60, 1, cfg); {
 				case errors.Is(err, m.want):
@@ -201,7 +201,7 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 func TestRefusalFailsStart(t *testing.T) {
 	besideStranger(t, func(n *neighborhood, m mismatch) {
 		for _, tt := range []struct{ seeds, strangers, starts int }{{8, 1, 20}, {12, 12, 1}, {12, 9, 3}} {
-			for range shortrun.Size(1, tt.starts) {
+			for range shortrun.Size(tt.starts, 1) {
 				if err := n.start(tt.seeds, tt.strangers, grapevine.Config{}); !errors.Is(err, m.want) {
 					n.s.Errorf("%d of %d seeds refuse: Start = %v, want %v", tt.strangers, tt.seeds, err, m.want)
 				}
@@ -214,7 +214,7 @@ func TestRefusalFailsStart(t *testing.T) {
 // Status.Attempts cannot hold all seeds.
 func TestRefusedNodeAmongSilentSeedsIsNotReady(t *testing.T) {
 	besideStranger(t, func(n *neighborhood, m mismatch) {
-		for range shortrun.Size(1, 3) {
+		for range shortrun.Size(3, 1) {
 			err := n.start(130, 1, grapevine.Config{WaitReady: true})
 			if err == nil || !strings.Contains(err.Error(), "stranger0") {
 				n.s.Errorf("Start = %v, want an error that names the seed stranger0", err)

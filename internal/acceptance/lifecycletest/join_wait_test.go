@@ -109,7 +109,7 @@ func TestWaitJoinedWaitsForClusterState(t *testing.T) {
 // TestJoinDespiteSilentSeeds uses one live seed and three that accept connections but never respond. WaitJoined
 // must still return within two seconds.
 func TestJoinDespiteSilentSeeds(t *testing.T) {
-	for seed := range shortrun.Size[uint64](3, 20) {
+	for seed := range shortrun.Size[uint64](20, 3) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			live := config(net, 1)
 			mustAdd(t, start(t, live), "k", "v")

@@ -183,7 +183,7 @@ func TestLeaveAtNewAddress(t *testing.T) {
 // A node is cut off while a peer is stopping, so the last link that it loses may be the one to that peer. It must not take itself for
 // the last node of a scale-down.
 func TestCutWhilePeerStops(t *testing.T) {
-	gossiptest.RunSeeds(t, shortrun.Size(2, 30), func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(30, 2), func(s *gossiptest.Sim) {
 		s.SkipCheck() // the cut does not heal
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, nodetest.ConfigWithStore(h))} })
 		s.RunFor(10 * time.Second)
@@ -201,7 +201,7 @@ func TestCutWhilePeerStops(t *testing.T) {
 // Each host loses power as soon as its node has shut down, so the last link of the last node may time out too. A member that has
 // failed long before must not make that look like a partition.
 func TestLastNodeAfterPowerOffs(t *testing.T) {
-	gossiptest.RunSeeds(t, shortrun.Size(1, 10), func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(10, 1), func(s *gossiptest.Sim) {
 		s.SkipCheck() // no node remains
 		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, nodetest.ConfigWithStore(h))} })
 		s.RunFor(10 * time.Second)

@@ -19,7 +19,7 @@ func TestStopFlushesLastWritesToPeers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		others := []*gossip.Gossip{start(t, config(net, 1)), start(t, config(net, 2)),
 			start(t, config(net, 3))}
-		for i := range shortrun.Size(2, 20) {
+		for i := range shortrun.Size(20, 2) {
 			g, stop := startStop(t, config(net, 4))
 			pass(time.Duration(i+1) * 100 * time.Millisecond)
 			for j := range 1000 {

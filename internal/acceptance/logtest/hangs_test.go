@@ -67,7 +67,7 @@ func TestClockThatIsSetBackIsLogged(t *testing.T) {
 					pass(0)
 					log.Reset()
 					offset.Add(int64(step))
-					for range shortrun.Size(2, 90) {
+					for range shortrun.Size(90, 2) {
 						mustAdd(t, g, "after", "")
 						pass(time.Minute)
 					}
@@ -170,7 +170,7 @@ func TestStuckCodeIsNamed(t *testing.T) {
 				if tc.act != nil {
 					tc.act(t, g, peer, block)
 				}
-				pass(shortrun.Size(2*time.Minute, 10*time.Minute))
+				pass(shortrun.Size(10*time.Minute, 2*time.Minute))
 				wantOneLine(t, log, stuck, tc.want, "hint=")
 			})
 		})
@@ -333,7 +333,7 @@ func TestStopFromInsideIsNamed(t *testing.T) {
 						}, nil))
 						go peer.Call(t.Context(), n.GetNodeID(), "quit", nil)
 					}
-					pass(shortrun.Size(2*time.Minute, 10*time.Minute))
+					pass(shortrun.Size(10*time.Minute, 2*time.Minute))
 
 					switch {
 					case name == "Leave":

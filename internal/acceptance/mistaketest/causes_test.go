@@ -211,7 +211,7 @@ func TestRecvWithoutErrorKeepsNoMemberAlive(t *testing.T) {
 // and whether or not the link is quiet, no more than three heartbeats in a row are empty.
 func TestHeartbeatsAreNotTakenForAMistake(t *testing.T) {
 	pings := [][2]time.Duration{{time.Second, time.Second}, {time.Millisecond, time.Millisecond}, {time.Millisecond, time.Hour}, {time.Hour, time.Second}}
-	for _, pair := range shortrun.Size(pings[:1], pings) {
+	for _, pair := range shortrun.Size(pings, pings[:1]) {
 		nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var log nodetest.Log
 			var total, longest atomic.Int64
@@ -235,7 +235,7 @@ func TestHeartbeatsAreNotTakenForAMistake(t *testing.T) {
 				nodetest.Start(t, cfg)
 			}
 			time.Sleep(10 * time.Second) // no heartbeat is empty until the nodes have caught up
-			time.Sleep(shortrun.Size[time.Duration](1000, 3000) * min(pair[0], pair[1]))
+			time.Sleep(shortrun.Size[time.Duration](3000, 1000) * min(pair[0], pair[1]))
 			if total.Load() < 300 || longest.Load() > 0 || log.String() != "" {
 				t.Errorf("with the intervals %v, %d frames were empty, and %d in a row; want at least 300, at most 3 in a row, and no errors:\n%s",
 					pair, total.Load(), longest.Load(), &log)

@@ -22,7 +22,7 @@ func TestRestartFromDisk(t *testing.T) {
 		f.connect(1, "chat:online:b", 50)
 		f.s.RunFor(5 * time.Second)
 		leaves := f.countLeaves(0, "chat:")
-		for i := 2; i < shortrun.Size(3, 5); i++ {
+		for i := 2; i < shortrun.Size(5, 3); i++ {
 			f.Crash(i)
 			f.inject(fault.Fault{Kind: fault.Partition, Nodes: []int{i}, For: 31 * time.Second})
 			f.Start(i) // waits 25 s for the former members

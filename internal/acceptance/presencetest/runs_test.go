@@ -47,7 +47,7 @@ func TestCrashLoop(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			shortrun.OnlyRows(t, "Bytes")
 			play(t, 3, []option{limits(l)}, func(f fleet) {
-				for run := range shortrun.Size(2, 4) {
+				for run := range shortrun.Size(4, 2) {
 					f.connect(2, fmt.Sprintf("socket:%d-", run), 700)
 					f.wantCount(time.Second, "socket:", 700)
 					f.Crash(2)
