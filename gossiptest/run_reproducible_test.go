@@ -111,6 +111,7 @@ func TestSameFailure(t *testing.T) {
 // TestConcurrentWritesPassTheCheck has goroutines of one host write at the same instants. The Go scheduler
 // orders the writes, so two runs of a seed differ, which is not the fault of the application.
 func TestConcurrentWritesPassTheCheck(t *testing.T) {
+	t.Setenv("GOSSIPTEST_CHECK", "")
 	RunSeeds(t, scaled(defaultRuns, 2), func(s *Sim) {
 		c := NewCluster(s, 2, newMember)
 		for i := range 5 {
@@ -129,6 +130,7 @@ func TestConcurrentWritesPassTheCheck(t *testing.T) {
 // durations. The Go scheduler decides which is first, and that must not make two runs differ. The goroutines exchange their
 // durations in the second run, which has the same effect.
 func TestConcurrentWaitsPassTheCheck(t *testing.T) {
+	t.Setenv("GOSSIPTEST_CHECK", "")
 	first, second := time.Second, 2*time.Second
 	RunSeeds(t, 1, func(s *Sim) {
 		first, second = second, first
