@@ -72,12 +72,12 @@ overlaps() {
 # discovery checks that nodes find each other through three kinds of broker.
 discovery() { full_size '.*' ./internal/acceptance/discoverytest | grep -v '^=== '; }
 
-# replacements replaces every node of 10,000 clusters that have the default settings, and runs all lives of starts and stops.
+# replacements replaces every node of 10,000 clusters that have the default settings. It also runs the whole tables of starts and stops.
 replacements() {
 	GOSSIPTEST_RUNS=$(portion 10000) GOSSIPTEST_BASE=$seed GOGC=400 \
 		go test -count=1 -cpu=1 -v -timeout=1h -run='^TestReplacements$' ./internal/acceptance/defaultstest |
 		grep -Ev '^ +[0-9.hmµns]+: | passes:$'
-	GRAPEVINE_FULL=1 GOGC=400 go test -count=1 -cpu=1 -timeout=1h ./internal/acceptance/livestest
+	GRAPEVINE_FULL=1 GOGC=400 go test -count=1 -cpu=1 -timeout=1h ./internal/acceptance/{defaults,lives,lifecycle,mistake,presence}test
 }
 
 # absences deletes ten times the tombstone budget while a node is absent, in 2,000 histories.

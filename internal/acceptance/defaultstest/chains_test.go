@@ -14,12 +14,12 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// offsets returns the first n multiples of step, or only one of them under -short.
+// offsets returns the first n multiples of step with GRAPEVINE_FULL=1, and otherwise a sample of them.
 func offsets(n int, step time.Duration) (all []time.Duration) {
-	for i := range n {
+	for i := 0; i < n; i += shortrun.FullSize(1, 4, n) {
 		all = append(all, time.Duration(i)*step)
 	}
-	return sample(1, all...)
+	return all
 }
 
 func TestChainWaitsAlthoughItsFirstNodeLeaves(t *testing.T) {
@@ -80,7 +80,7 @@ func TestStrictNodesWaitForTheSeedsOfTheirSeeds(t *testing.T) {
 // TestRandomSeedGraphs starts empty nodes whose seeds are random, and then crashes or cuts off some of them. If the seeds of every
 // node lead to the absent holder, no node may become ready. Otherwise, and without a fault, all of them must.
 func TestRandomSeedGraphs(t *testing.T) {
-	gossiptest.RunSeeds(t, shortrun.Size(50, 3), func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.FullSize(200, 20, 3), func(s *gossiptest.Sim) {
 		r := s.Rand()
 		names := numbered(2 + r.IntN(8))
 		size, seeds := len(names), map[string][]string{}

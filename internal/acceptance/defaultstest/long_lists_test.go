@@ -14,13 +14,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // The hub has many seeds, one of which waits for the holder. The other nodes lose both, in either order.
 func TestChainWaitsAlthoughHubAndWaitingSeedAreLost(t *testing.T) {
-	nodetest.SkipIfShort(t, "starts 34 nodes")
+	shortrun.SkipUnlessFull(t, "starts 34 nodes")
 	for name, fault := range map[string]func(c *newCluster, waiting *nodeProcess){
 		"the seed is cut off first": func(c *newCluster, _ *nodeProcess) {
 			c.Partition(c.address("waiting"))
@@ -48,7 +49,7 @@ func TestChainWaitsAlthoughHubAndWaitingSeedAreLost(t *testing.T) {
 
 // The address of a load balancer is never that of a member, so the worker has a missing seed for good.
 func TestManySeedsDoNotWaitForMemberThatIsNoSeed(t *testing.T) {
-	for _, tt := range sample(1, []struct{ size, limit int }{{size: 16, limit: 256}, {size: 33}}...) {
+	for _, tt := range []struct{ size, limit int }{{size: 16, limit: 256}, {size: 33}}[:shortrun.FullSize(2, 1, 1)] {
 		wantReady(t, fmt.Sprint(tt.size, " seeds"), tt.size+1, func(c *newCluster) {
 			c.start(withValueLimit("worker", tt.limit), "n0", "balancer")
 			seeds := numbered(tt.size)
@@ -70,7 +71,7 @@ func (c *newCluster) startWithDifferentSeeds(names []string, from int) {
 }
 
 func TestNewClusterWithDifferentLongListsIsReady(t *testing.T) {
-	for _, size := range sample(1, 6, 35) {
+	for _, size := range sizes(6, 35) {
 		wantReady(t, fmt.Sprint(size, " nodes"), size, func(c *newCluster) { c.startWithDifferentSeeds(numbered(size), 0) })
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 func TestChainWaitsForNodesFromNew(t *testing.T) {
@@ -43,7 +43,7 @@ func TestChainWaitsWithSmallValues(t *testing.T) {
 
 // The last of the hub's many seeds waits for the holder.
 func TestChainWaitsBehindManySeeds(t *testing.T) {
-	nodetest.SkipIfShort(t, "starts 35 nodes")
+	shortrun.SkipUnlessFull(t, "starts 35 nodes")
 	const size = 34
 	for isAbsent, want := range map[bool]int{true: 0, false: size + 1} {
 		wantReady(t, fmt.Sprint("a holder is absent: ", isAbsent), want, func(c *newCluster) {

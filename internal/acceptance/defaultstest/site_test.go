@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -69,6 +70,9 @@ func sample[T any](n int, values ...T) []T {
 	return values
 }
 
+// sizes returns the small number of nodes, and with GRAPEVINE_FULL=1 the large one too.
+func sizes(small, large int) []int { return []int{small, large}[:shortrun.FullSize(2, 1, 1)] }
+
 // scenario runs body once, as a subtest.
 func scenario(t *testing.T, name string, body func(s *gossiptest.Sim)) {
 	t.Helper()
@@ -95,6 +99,9 @@ func wantReady(t *testing.T, name string, want int, script func(c *newCluster)) 
 // wantReady lets a minute pass. A positive number stands for all nodes, so the wait then ends when they are ready.
 func (c *newCluster) wantReady(want int) {
 	c.Helper()
+	if len(c.names) > 8 {
+		c.SkipCheck() // the smaller clusters show that runs are reproducible, so this one need not run twice
+	}
 	for end := c.Now() + time.Minute; c.Now() < end && (want == 0 || c.countReady() < want); {
 		c.RunFor(time.Second)
 	}

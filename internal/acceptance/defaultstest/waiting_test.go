@@ -20,7 +20,7 @@ func TestChainWaitsAlthoughItsFirstNodeCrashes(t *testing.T) {
 
 // Dial-only peers must not make a node think that it has heard from every member.
 func TestChainWaitsWhileDialOnlyNodesJoin(t *testing.T) {
-	for _, hubs := range sample(1, 3, 12) {
+	for _, hubs := range sizes(3, 12) {
 		wantReady(t, fmt.Sprint(hubs, " hubs"), 0, func(c *newCluster) {
 			c.start(named("n0"), "holder")
 			for i := 1; i < hubs; i++ {

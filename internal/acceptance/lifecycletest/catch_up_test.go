@@ -84,10 +84,10 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 		{nodes: 3, infos: 10_000, writing: true},
 		{nodes: 7, infos: 10_000, writing: true},
 	} {
-		if (race.Enabled || testing.Short()) && (tt.nodes > 3 || !tt.writing) {
+		if (race.Enabled || !shortrun.IsFull()) && (tt.nodes > 3 || !tt.writing) {
 			continue
 		}
-		if testing.Short() {
+		if !shortrun.IsFull() {
 			tt.infos /= 10
 		}
 		t.Run(fmt.Sprintf("%d nodes, writing %v", tt.nodes, tt.writing), func(t *testing.T) {

@@ -156,9 +156,7 @@ func TestCloseRepeatsOnlyTheLossOfLeave(t *testing.T) {
 
 // A handover takes a step for each dial, so a step must not decode the descriptors of all members.
 func TestCloseWithUnreachablePeersIsCheap(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts 100 nodes")
-	}
+	shortrun.SkipUnlessFull(t, "starts 100 nodes")
 	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		last := mustStart(t, onNetwork(network, "last"))
 		var others []*grapevine.Node

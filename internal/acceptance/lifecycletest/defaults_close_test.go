@@ -169,7 +169,7 @@ func TestCloseIsQuietIfNothingIsLost(t *testing.T) {
 }
 
 func TestWholeClusterClosesQuietly(t *testing.T) {
-	for _, size := range []int{2, 3, 12} {
+	for _, size := range []int{2, 3, shortrun.FullSize(12, 5, 5)} {
 		for _, order := range []string{"forward", "backward", "slowly", "concurrently", "staggered"} {
 			t.Run(fmt.Sprint(size, " ", order), func(t *testing.T) {
 				shortrun.OnlyRows(t, "3 concurrently", "3 staggered", "2 backward")
@@ -211,7 +211,7 @@ func TestWholeClusterClosesQuietly(t *testing.T) {
 // Unless a call has returned an error, all nodes must end up ready, and with every write.
 func TestDefaultsSurviveReplacements(t *testing.T) {
 	isChecked := map[uint64]bool{} // by seed, because a seed may run more than once
-	gossiptest.RunSeeds(t, shortrun.Size(15, 1), func(s *gossiptest.Sim) { isChecked[s.Seed()] = replaceAll(newSite(s), s.Rand()) })
+	gossiptest.RunSeeds(t, shortrun.FullSize(30, 6, 1), func(s *gossiptest.Sim) { isChecked[s.Seed()] = replaceAll(newSite(s), s.Rand()) })
 	checked := 0
 	for _, is := range isChecked {
 		if is {

@@ -21,10 +21,7 @@ import (
 // members, so it closes links to healthy peers while it looks for those entries.
 func TestJoinFullCluster(t *testing.T) {
 	const full, keys, limit = 14, 12, 16 * time.Second
-	seeds := 20
-	if testing.Short() {
-		seeds = 1
-	}
+	seeds := shortrun.FullSize(20, 2, 1)
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		s.SkipCheck() // full nodes do not converge
 		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
@@ -79,7 +76,7 @@ func checkReport(s *gossiptest.Sim, g *gossip.Gossip, log *nodetest.Log, want in
 // Only one node holds all entries, and their writers have restarted without them. The search misses that node in about one run
 // of five, and the bootstrapped node then becomes ready with what it has (rule U5). The assertions hold for either outcome.
 func TestJoinFullClusterAfterWritersRestarted(t *testing.T) {
-	nodetest.SkipIfShort(t, "the test needs a dozen runs with 21 nodes")
+	shortrun.SkipUnlessFull(t, "the test needs a dozen runs with 21 nodes")
 	const complete, joiner, writers, keys = 19, 20, 10, 16
 	var runs, failed atomic.Int64
 	gossiptest.RunSeeds(t, 12, func(s *gossiptest.Sim) {
@@ -216,7 +213,7 @@ func TestReadyWithoutEntriesIsReported(t *testing.T) {
 // The writers have left, and one node holds all entries. A second one with the higher limit searches for them, and two more then
 // join and trust whichever is ready. The search may fail, but not by ending early because it has met a node that is not ready.
 func TestSearchOfFullClusterIsNotCutShort(t *testing.T) {
-	nodetest.SkipIfShort(t, "only one run in a dozen has the decisive order of events")
+	shortrun.SkipUnlessFull(t, "only one run in a dozen has the decisive order of events")
 	const members, complete, young, joiner, writers, keys = 30, 17, 24, 30, 10, 16
 	gossiptest.RunSeeds(t, 20, func(s *gossiptest.Sim) {
 		s.SkipCheck() // full nodes do not converge

@@ -22,7 +22,7 @@ import (
 // TestIsolationWarningNamesReason makes a node fail to join in several ways. After five seconds, one warning and
 // Status.Attempts must give the reason.
 func TestIsolationWarningNamesReason(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.SkipUnlessFull(t, "simulates a long period")
 	ends := func(err error) func(*gossip.Config) {
 		return func(cfg *gossip.Config) {
 			good := cfg.Transport

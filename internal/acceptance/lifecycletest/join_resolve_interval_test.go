@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -14,7 +15,7 @@ import (
 // TestResolveIntervalIsRespected checks that a connected node calls its resolver about once per Timers.Resolve, and
 // no more often.
 func TestResolveIntervalIsRespected(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.SkipUnlessFull(t, "simulates a long period")
 	for _, pause := range []time.Duration{time.Minute, time.Hour, 24 * time.Hour} {
 		t.Run(fmt.Sprint(pause), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {

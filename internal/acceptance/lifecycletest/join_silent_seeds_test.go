@@ -85,7 +85,7 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if i > 0 {
-				nodetest.SkipIfShort(t, "repeats the first case with other settings")
+				shortrun.SkipUnlessFull(t, "repeats the first case with other settings")
 			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				client := tt.live + tt.silent
@@ -138,7 +138,7 @@ func TestSeedsAreSearchedAgainIfNetworkComesLate(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if i > 0 {
-				nodetest.SkipIfShort(t, "repeats the first case with other settings")
+				shortrun.SkipUnlessFull(t, "repeats the first case with other settings")
 			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				client := tt.silent + 1
@@ -273,7 +273,7 @@ func TestSearchOfSeedsDoesNotHideWrongClusterID(t *testing.T) {
 
 // In a cold start over a slow network, every seed is alive. Probes would only add to the load.
 func TestColdStartDoesNotSearchSeeds(t *testing.T) {
-	nodetest.SkipIfShort(t, "starts 50 nodes")
+	shortrun.SkipUnlessFull(t, "starts 50 nodes")
 	const size = 50
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		slow := gossiptest.NetworkModel{Latency: 400 * time.Millisecond, DialLatency: 800 * time.Millisecond}

@@ -83,7 +83,7 @@ func besideStranger(t *testing.T, f func(n *neighborhood, m mismatch)) {
 	for i, m := range mismatches {
 		t.Run(m.name, func(t *testing.T) {
 			if i > 0 {
-				skipIfShort(t, "repeats the first case with another mismatch")
+				shortrun.SkipUnlessFull(t, "repeats the first case with another mismatch")
 			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				s.SkipCheck()

@@ -17,10 +17,7 @@ import (
 
 // A node leaves while it is cut off, and keeps running. The other nodes must stop listing its announced key.
 func TestLeaveDuringCut(t *testing.T) {
-	seeds := 30
-	if testing.Short() {
-		seeds = 1
-	}
+	seeds := shortrun.FullSize(30, 2, 1)
 	for _, tt := range []struct {
 		name       string
 		hosts      int
@@ -90,7 +87,7 @@ func TestLeaveDuringCut(t *testing.T) {
 // A second process with a member's ID starts at the address of a seed while it is cut off, leaves, and keeps running. Its
 // refusals say nothing about the member.
 func TestLeaveOfSecondProcess(t *testing.T) {
-	nodetest.SkipIfShort(t, "the seeds are dialed only about once a minute")
+	shortrun.SkipUnlessFull(t, "the seeds are dialed only about once a minute")
 	t.Run("reachable member", func(t *testing.T) { leaveAsSecondProcess(t, true, 10*time.Minute, 0) })
 	// Failed dials alone lead to a suspicion or two (rule F5).
 	t.Run("member behind a firewall", func(t *testing.T) { leaveAsSecondProcess(t, false, time.Minute, 4) })
@@ -142,7 +139,7 @@ func firewalled(base transport.Transport, blocked transport.Addr) transport.Tran
 // A member crashes, restarts at the address of another seed while it is cut off, leaves, and keeps running. Its refusals there
 // must not keep the only other node from probing its old address.
 func TestLeaveAtNewAddress(t *testing.T) {
-	nodetest.SkipIfShort(t, "only one run in ten dials the new address in time")
+	shortrun.SkipUnlessFull(t, "only one run in ten dials the new address in time")
 	gossiptest.RunSeeds(t, 60, func(s *gossiptest.Sim) {
 		const before, after = 2, 1 // the hosts of the member
 		s.SkipCheck()              // the process that has left no longer converges
@@ -183,7 +180,7 @@ func TestLeaveAtNewAddress(t *testing.T) {
 // A node is cut off while a peer is stopping, so the last link that it loses may be the one to that peer. It must not take itself for
 // the last node of a scale-down.
 func TestCutWhilePeerStops(t *testing.T) {
-	gossiptest.RunSeeds(t, shortrun.Size(30, 2), func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.FullSize(30, 10, 2), func(s *gossiptest.Sim) {
 		s.SkipCheck() // the cut does not heal
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, nodetest.ConfigWithStore(h))} })
 		s.RunFor(10 * time.Second)

@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -60,10 +61,10 @@ func liveWith(t *testing.T, size int, kind seeding, name string, body func(f *fl
 	isRun := isSampled(t)
 	t.Run(string(kind)+": "+name, func(t *testing.T) {
 		if !isRun {
-			t.Skip("needs GRAPEVINE_FULL=1: the life is not in the sample")
+			shortrun.SkipUnlessFull(t, "the life is not in the sample")
 		}
 		gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-			if isFull() {
+			if shortrun.IsFull() {
 				s.SkipCheck() // the sample shows that lives are reproducible, so they need not all run twice
 			}
 			f := &fleet{site: newSite(s), kind: kind, pods: make([]*pod, size), addresses: 70}

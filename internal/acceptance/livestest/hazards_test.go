@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // stale runs a life in which the newer replica is out of reach for longer than a node waits. The node must then be ready, and
@@ -120,7 +121,7 @@ func (f *fleet) rejected(d time.Duration) {
 
 func TestThirtyNodes(t *testing.T) {
 	const size = 30
-	skipUnlessFull(t, "each life takes seconds")
+	shortrun.SkipUnlessFull(t, "each life takes seconds")
 	for _, kind := range []seeding{first, service, fixed} {
 		for _, d := range []time.Duration{5 * time.Second, 15 * time.Second, 20 * time.Second, 22 * time.Second} {
 			liveWith(t, size, kind, fmt.Sprint("cut off for ", d), func(f *fleet) {
@@ -149,6 +150,7 @@ func TestThirtyNodes(t *testing.T) {
 
 // Most of the new nodes have no link to the node that waits, and must not end its wait by becoming ready.
 func TestNewNodesSurroundAStaleOne(t *testing.T) {
+	shortrun.Skip(t, "starts twelve nodes")
 	liveWith(t, 12, hosts, "its peer is 20 s late", func(f *fleet) {
 		f.change(func(s *spec) { s.Configure = func(c *gossip.Config) { c.MaxPeers = 3 } })
 		f.SetDNS("hosts.test", ip(1), ip(2))
@@ -431,7 +433,7 @@ func TestHarderHazards(t *testing.T) {
 }
 
 func TestHazardsOfHours(t *testing.T) {
-	skipUnlessFull(t, "each life takes four hours")
+	shortrun.SkipUnlessFull(t, "each life takes four hours")
 	const long = time.Minute
 	stale(t, fixed, "is cut off for four hours, and then restarts", func(f *fleet) {
 		f.found()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // latency is the one-way latency of a site. With less, a deletion often overtakes a start that has not waited for it.
@@ -82,31 +82,14 @@ func (s *site) failDNS(d time.Duration) {
 	s.RunFor(0)
 }
 
-func isFull() bool { return os.Getenv("GRAPEVINE_FULL") != "" }
-
-// skipUnlessFull skips a test, or the rest of one, that takes many seconds. The reason says why it does.
-func skipUnlessFull(t *testing.T, reason string) {
-	t.Helper()
-	if !isFull() {
-		t.Skip("needs GRAPEVINE_FULL=1: " + reason)
-	}
-}
-
 // lives counts the lives that each test has declared. The tests do not run in parallel.
 var lives = map[*testing.T]int{}
 
 // isSampled reports whether the next life of t runs. All lives run only with GRAPEVINE_FULL=1, and the first life of a test always
 // does. The strides have no factor in common with the sizes of the tables, so that a sample varies every column.
 func isSampled(t *testing.T) bool {
-	stride := 7
-	switch {
-	case isFull():
-		stride = 1
-	case testing.Short():
-		stride = 53
-	}
 	lives[t]++
-	return (lives[t]-1)%stride == 0
+	return (lives[t]-1)%shortrun.FullSize(1, 11, 101) == 0
 }
 
 // inOrder iterates over a table in the order of its names, so that isSampled chooses the same rows every time.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 const (
@@ -111,7 +112,7 @@ func TestStoredWaits(t *testing.T) {
 }
 
 func TestStoredWaitForForgottenMember(t *testing.T) {
-	skipUnlessFull(t, "simulates four hours")
+	shortrun.SkipUnlessFull(t, "simulates four hours")
 	liveWith(t, 2, first, "the member returns after it has been forgotten", func(f *fleet) {
 		f.powerLoss()
 		f.ordered(0)

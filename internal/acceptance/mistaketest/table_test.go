@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A kind is a way in which a method misbehaves.
@@ -187,7 +189,7 @@ func (c cell) mayStopNode() bool {
 	return c.kind == closes || c.isClock || c.name == "transport.Transport.Accept" || isOnAcceptGoroutine && c.kind == exits
 }
 
-// TestMistakes runs every cell of the table. Under -short, it runs one for each row.
+// TestMistakes runs every cell of the table with GRAPEVINE_FULL=1, and otherwise every second one. Under -short, it runs one for each row.
 func TestMistakes(t *testing.T) {
 	totals := map[string]int{}
 	for i, r := range rows {
@@ -199,10 +201,9 @@ func TestMistakes(t *testing.T) {
 				}
 			}
 		}
-		if testing.Short() {
-			cells = []cell{cells[5*i%len(cells)]} // successive rows get different kinds and onsets
-		}
-		for _, c := range cells {
+		stride := shortrun.FullSize(1, 2, len(cells))
+		for j := 5 * i % stride; j < len(cells); j += stride { // successive rows get different kinds and onsets
+			c := cells[j]
 			result, _ := c.want()
 			totals[result]++
 			if result != documented {

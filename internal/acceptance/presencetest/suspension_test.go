@@ -114,6 +114,7 @@ func TestMemberIsSuspendedWhileUsersLogOut(t *testing.T) {
 		"process is stopped":       {pods: 3, asleep: long, monoRuns: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRowsUnlessFull(t, "short", "wall clock stops, 1 peer")
 			laptop := new(sleeper)
 			play(t, tt.pods, []option{laptop.of(1)}, func(f fleet) {
 				f.s.Cleanup(func() { // a failure is replayed with the same clock
@@ -215,7 +216,7 @@ func TestWrongClockOfOnlyPeerIsNoSuspension(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if tt.wait > time.Hour {
-				nodetest.SkipIfShort(t, "simulates an hour")
+				shortrun.SkipUnlessFull(t, "simulates an hour")
 			}
 			play(t, 2, nil, func(f fleet) {
 				f.connect(0, "online:", 10)

@@ -43,7 +43,7 @@ func (f fleet) deleteKeys(prefix string, n int) {
 
 // TestLogoutsDuringPartition has the default limits, and 2,000 logouts a second before, during and after a minute's partition.
 func TestLogoutsDuringPartition(t *testing.T) {
-	nodetest.SkipIfShort(t, "makes 600,000 writes")
+	shortrun.SkipUnlessFull(t, "makes 600,000 writes")
 	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var nodes []*gossip.Gossip
 		var addrs []transport.Addr

@@ -1,5 +1,5 @@
-// Package shortrun saves CPU time under go test -short. Its functions have no effect on the complete tests. Call
-// [CollectLessOften] and [SimulateOnce] from TestMain.
+// Package shortrun saves CPU time under go test -short, and keeps the largest workloads for GRAPEVINE_FULL=1. Call
+// [CollectLessOften] and [SimulateOnce] from TestMain. They have no effect on the complete tests.
 package shortrun
 
 import (
