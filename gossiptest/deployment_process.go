@@ -44,7 +44,7 @@ func (p *Process[A]) boot(h *Host) program {
 }
 
 // Wait lets virtual time pass until the function that starts the process has returned, and returns its results. Later calls return
-// the same results, even after the process has ended.
+// the same results, even after the process has exited.
 //
 // If the timeout passes first, the error wraps [ErrStarting], and says what the node is waiting for. The process then goes on.
 // Wait returns another error if the process has crashed while it was starting.

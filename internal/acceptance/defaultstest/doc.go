@@ -1,5 +1,5 @@
 // Package defaultstest searches for lost writes in clusters that use only the settings of the README's first snippet:
-// Cluster, an address and Seeds. The nodes are whole ones, in a gossiptest.Deployment.
+// Cluster, an address and Seeds. The nodes run in a gossiptest.Deployment.
 //
 // # The search
 //

@@ -1,6 +1,6 @@
 package simhost
 
-// This file lets the process of a deployed host take time to start, and exit by itself.
+// This file lets the process of a deployed host take time to start, and exit without being stopped.
 
 import (
 	"sync"
