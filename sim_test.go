@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // roster formats the names and metadata of the node's members, indexed by name.
@@ -59,7 +60,8 @@ func TestChaos(t *testing.T) {
 		"disk":   {Listen: ":7946", Seeds: []string{"seed.invalid"}, Dir: "unused", Persist: []string{"flag:"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+			shortrun.OnlyRows(t, "disk")
+			gossiptest.RunSeeds(t, shortrun.Size(2, 1), func(s *gossiptest.Sim) {
 				c := gossiptest.NewCluster(s, 4, simulated(cfg))
 				s.Chaos(fault.Chaos{Count: 12})
 				s.RunFor(40 * time.Second)
@@ -74,7 +76,7 @@ func TestChaos(t *testing.T) {
 
 // A crash makes Start fail in a process that no longer exists. The call of Fatal that follows must not fail the test.
 func TestCrashDuringStart(t *testing.T) {
-	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(2, 1), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, simulated(grapevine.Config{}))
 		s.Faults(
 			fault.Fault{Kind: fault.OneWay, At: s.Now(), For: 3 * time.Second, Nodes: []int{2}, To: []int{0, 1}},

@@ -46,6 +46,9 @@ func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err erro
 		cfg = c.Host.Config()
 		n.isFirst = isFirstHost(c.Host, cfg.Clock)
 		n.machine = simhook.MachineOf(cfg.Clock, cfg.Transport)
+		if simhook.DNSOf(n.machine) != nil {
+			cfg.Resolvers, n.simulated, n.isFirst = resolvers, false, false
+		}
 		cfg.Store = c.hostStore(cfg.Store)
 		if _, isSimulated := cfg.Clock.(simhook.Registry); isSimulated && c.Dir != "" && cfg.Store == nil {
 			return cfg, fmt.Errorf("%w: Config.Host has no store to replace Dir; a wrapper of a *gossiptest.Host must embed it, "+

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -46,14 +47,15 @@ func withResolver(net *gossiptest.Network, id gossip.NodeID, r resolver.Resolver
 // TestPairsMergeBehindOneName starts four nodes with one seed name, which first connects them in pairs and later
 // leads to any node. The pairs must merge into one cluster.
 func TestPairsMergeBehindOneName(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a quarter of an hour")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		service := transport.MakeAddr("mem", "service")
 		var nodes []*gossip.Gossip
 		for id := range gossip.NodeID(4) {
 			cfg := withResolver(net, id+1, resolver.Static(service))
 			good, calls := cfg.Transport, 0
-			cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-				OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+			cfg.Transport = &gossipfake.Transport{Base: good,
+				DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 					if to == service {
 						behind := id ^ 1
 						calls++

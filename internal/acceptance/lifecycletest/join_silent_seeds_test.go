@@ -11,8 +11,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -83,7 +85,7 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if i > 0 {
-				nodetest.SkipIfShort(t, "repeats the first case with other settings")
+				shortrun.SkipUnlessFull(t, "repeats the first case with other settings")
 			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				client := tt.live + tt.silent
@@ -99,7 +101,7 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 				nodetest.MustAdd(t, c.App(0).Gossip, "config", "x")
 				s.RunFor(10 * time.Second)
 
-				for start := range 20 {
+				for start := range shortrun.Size(20, 3) {
 					c.Start(client)
 					g := c.App(client)
 					joined, err := hook.Of(g).WaitJoined(s.Context())
@@ -114,19 +116,6 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 			})
 		})
 	}
-}
-
-// An unroutedTransport fails every dial immediately while isDown returns true, like a machine that has no route yet.
-type unroutedTransport struct {
-	transport.Transport
-	isDown func() bool
-}
-
-func (t unroutedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	if t.isDown() {
-		return nil, errors.New("network is unreachable")
-	}
-	return t.Transport.Dial(ctx, to)
 }
 
 // A node whose network comes late has tried its only live seed in vain. The dials to join would need 40 s on average to
@@ -149,7 +138,7 @@ func TestSeedsAreSearchedAgainIfNetworkComesLate(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if i > 0 {
-				nodetest.SkipIfShort(t, "repeats the first case with other settings")
+				shortrun.SkipUnlessFull(t, "repeats the first case with other settings")
 			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				client := tt.silent + 1
@@ -161,13 +150,19 @@ func TestSeedsAreSearchedAgainIfNetworkComesLate(t *testing.T) {
 					}
 					cfg.DialOnly = tt.dialOnly
 					if tt.unrouted {
-						cfg.Transport = unroutedTransport{cfg.Transport, func() bool { return s.Now() < upAt }}
+						base := cfg.Transport
+						cfg.Transport = &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+							if s.Now() < upAt {
+								return nil, errors.New("network is unreachable")
+							}
+							return base.Dial(ctx, to)
+						}}
 					}
 				})
 				silence(s, 1, client)
 				c.Start(0)
 
-				for start := range 10 {
+				for start := range shortrun.Size(10, 2) {
 					upAt = s.Now() + tt.late
 					s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: tt.late, Nodes: []int{client}})
 					c.Start(client)
@@ -224,7 +219,7 @@ func TestSearchOfSeedsIgnoresAnotherCluster(t *testing.T) {
 		for i := range strangers + 1 {
 			c.Start(i)
 		}
-		for start := range 10 {
+		for start := range shortrun.Size(10, 1) {
 			c.Start(client)
 			if err := c.App(client).WaitReady(s.Context()); err != nil || len(c.App(client).Status().Links) == 0 {
 				s.Errorf("start %d: WaitReady = %v, want nil and a link", start, err)
@@ -278,7 +273,7 @@ func TestSearchOfSeedsDoesNotHideWrongClusterID(t *testing.T) {
 
 // In a cold start over a slow network, every seed is alive. Probes would only add to the load.
 func TestColdStartDoesNotSearchSeeds(t *testing.T) {
-	nodetest.SkipIfShort(t, "starts 50 nodes")
+	shortrun.SkipUnlessFull(t, "starts 50 nodes")
 	const size = 50
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		slow := gossiptest.NetworkModel{Latency: 400 * time.Millisecond, DialLatency: 800 * time.Millisecond}

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -82,7 +83,7 @@ func besideStranger(t *testing.T, f func(n *neighborhood, m mismatch)) {
 	for i, m := range mismatches {
 		t.Run(m.name, func(t *testing.T) {
 			if i > 0 {
-				skipIfShort(t, "repeats the first case with another mismatch")
+				shortrun.SkipUnlessFull(t, "repeats the first case with another mismatch")
 			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				s.SkipCheck()
@@ -178,8 +179,8 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 	bootstrap := (*grapevine.Node).Bootstrap
 	besideStranger(t, func(n *neighborhood, m mismatch) {
 		for _, cfg := range []grapevine.Config{{Setup: bootstrap}, {DialOnly: true, Setup: bootstrap}, {WaitReady: true, Setup: bootstrap}} {
-			failed := 0
-			for range 20 {
+			starts, failed := shortrun.Size(20, 2), 0
+			for range starts {
 				switch err := n.start(60, 1, cfg); {
 				case errors.Is(err, m.want):
 					failed++
@@ -190,7 +191,7 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 				}
 			}
 			if failed > 8 {
-				n.s.Errorf("DialOnly %t, WaitReady %t: %d of 20 starts failed, want at most 8", cfg.DialOnly, cfg.WaitReady, failed)
+				n.s.Errorf("DialOnly %t, WaitReady %t: %d of %d starts failed, want at most 8", cfg.DialOnly, cfg.WaitReady, failed, starts)
 			}
 		}
 	})
@@ -200,7 +201,7 @@ func TestFirstNodeStartsBesideStranger(t *testing.T) {
 func TestRefusalFailsStart(t *testing.T) {
 	besideStranger(t, func(n *neighborhood, m mismatch) {
 		for _, tt := range []struct{ seeds, strangers, starts int }{{8, 1, 20}, {12, 12, 1}, {12, 9, 3}} {
-			for range tt.starts {
+			for range shortrun.Size(tt.starts, 1) {
 				if err := n.start(tt.seeds, tt.strangers, grapevine.Config{}); !errors.Is(err, m.want) {
 					n.s.Errorf("%d of %d seeds refuse: Start = %v, want %v", tt.strangers, tt.seeds, err, m.want)
 				}
@@ -213,7 +214,7 @@ func TestRefusalFailsStart(t *testing.T) {
 // Status.Attempts cannot hold all seeds.
 func TestRefusedNodeAmongSilentSeedsIsNotReady(t *testing.T) {
 	besideStranger(t, func(n *neighborhood, m mismatch) {
-		for range 3 {
+		for range shortrun.Size(3, 1) {
 			err := n.start(130, 1, grapevine.Config{WaitReady: true})
 			if err == nil || !strings.Contains(err.Error(), "stranger0") {
 				n.s.Errorf("Start = %v, want an error that names the seed stranger0", err)

@@ -9,16 +9,15 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A node leaves while it is cut off, and keeps running. The other nodes must stop listing its announced key.
 func TestLeaveDuringCut(t *testing.T) {
-	seeds := 30
-	if testing.Short() {
-		seeds = 3
-	}
+	seeds := shortrun.FullSize(30, 2, 1)
 	for _, tt := range []struct {
 		name       string
 		hosts      int
@@ -36,6 +35,7 @@ func TestLeaveDuringCut(t *testing.T) {
 		{name: "the only hub", hosts: 3, isDialOnly: func(host int) bool { return host != 2 }},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "draining", "the confirming peer crashes", "the only hub")
 			gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 				s.SkipCheck() // the node that has left no longer converges
 				c := gossiptest.NewCluster(s, tt.hosts, func(h *gossiptest.Host) *gossip.Gossip {
@@ -87,7 +87,7 @@ func TestLeaveDuringCut(t *testing.T) {
 // A second process with a member's ID starts at the address of a seed while it is cut off, leaves, and keeps running. Its
 // refusals say nothing about the member.
 func TestLeaveOfSecondProcess(t *testing.T) {
-	nodetest.SkipIfShort(t, "the seeds are dialed only about once a minute")
+	shortrun.SkipUnlessFull(t, "the seeds are dialed only about once a minute")
 	t.Run("reachable member", func(t *testing.T) { leaveAsSecondProcess(t, true, 10*time.Minute, 0) })
 	// Failed dials alone lead to a suspicion or two (rule F5).
 	t.Run("member behind a firewall", func(t *testing.T) { leaveAsSecondProcess(t, false, time.Minute, 4) })
@@ -106,7 +106,7 @@ func leaveAsSecondProcess(t *testing.T, isReachable bool, watch time.Duration, m
 				cfg.NodeID = memberID
 			}
 			if !isReachable {
-				cfg.MaxPeers, cfg.Transport = 4, firewalled{cfg.Transport, transport.MakeAddr("sim", "n7")}
+				cfg.MaxPeers, cfg.Transport = 4, firewalled(cfg.Transport, transport.MakeAddr("sim", "n7"))
 			}
 			return nodetest.New(s, cfg)
 		})
@@ -126,25 +126,20 @@ func leaveAsSecondProcess(t *testing.T, isReachable bool, watch time.Duration, m
 	})
 }
 
-// A firewalled transport cannot dial one address.
-type firewalled struct {
-	transport.Transport
-	blocked transport.Addr
-}
-
-func (f firewalled) Unwrap() transport.Transport { return f.Transport }
-
-func (f firewalled) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	if to == f.blocked {
-		return nil, errors.New("connection refused")
-	}
-	return f.Transport.Dial(ctx, to)
+// firewalled returns a transport that cannot dial one address.
+func firewalled(base transport.Transport, blocked transport.Addr) transport.Transport {
+	return &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		if to == blocked {
+			return nil, errors.New("connection refused")
+		}
+		return base.Dial(ctx, to)
+	}}
 }
 
 // A member crashes, restarts at the address of another seed while it is cut off, leaves, and keeps running. Its refusals there
 // must not keep the only other node from probing its old address.
 func TestLeaveAtNewAddress(t *testing.T) {
-	nodetest.SkipIfShort(t, "only one run in ten dials the new address in time")
+	shortrun.SkipUnlessFull(t, "only one run in ten dials the new address in time")
 	gossiptest.RunSeeds(t, 60, func(s *gossiptest.Sim) {
 		const before, after = 2, 1 // the hosts of the member
 		s.SkipCheck()              // the process that has left no longer converges
@@ -185,7 +180,7 @@ func TestLeaveAtNewAddress(t *testing.T) {
 // A node is cut off while a peer is stopping, so the last link that it loses may be the one to that peer. It must not take itself for
 // the last node of a scale-down.
 func TestCutWhilePeerStops(t *testing.T) {
-	gossiptest.RunSeeds(t, 30, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.FullSize(30, 10, 2), func(s *gossiptest.Sim) {
 		s.SkipCheck() // the cut does not heal
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, nodetest.ConfigWithStore(h))} })
 		s.RunFor(10 * time.Second)
@@ -203,7 +198,7 @@ func TestCutWhilePeerStops(t *testing.T) {
 // Each host loses power as soon as its node has shut down, so the last link of the last node may time out too. A member that has
 // failed long before must not make that look like a partition.
 func TestLastNodeAfterPowerOffs(t *testing.T) {
-	gossiptest.RunSeeds(t, 10, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(10, 1), func(s *gossiptest.Sim) {
 		s.SkipCheck() // no node remains
 		c := gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) lingering { return lingering{nodetest.New(s, nodetest.ConfigWithStore(h))} })
 		s.RunFor(10 * time.Second)

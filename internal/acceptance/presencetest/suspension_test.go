@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A sleeper is the clock of a machine that can be suspended. Its monotonic time and its timers do not count the time slept.
@@ -113,6 +114,7 @@ func TestMemberIsSuspendedWhileUsersLogOut(t *testing.T) {
 		"process is stopped":       {pods: 3, asleep: long, monoRuns: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRowsUnlessFull(t, "short", "wall clock stops, 1 peer")
 			laptop := new(sleeper)
 			play(t, tt.pods, []option{laptop.of(1)}, func(f fleet) {
 				f.s.Cleanup(func() { // a failure is replayed with the same clock
@@ -184,6 +186,7 @@ func TestWrongClockIsNoSuspension(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "starts behind and is set")
 			laptop := new(sleeper)
 			laptop.behind.Store(int64(tt.behind))
 			play(t, 3, []option{laptop.of(1)}, func(f fleet) {
@@ -213,7 +216,7 @@ func TestWrongClockOfOnlyPeerIsNoSuspension(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if tt.wait > time.Hour {
-				nodetest.SkipIfShort(t, "simulates an hour")
+				shortrun.SkipUnlessFull(t, "simulates an hour")
 			}
 			play(t, 2, nil, func(f fleet) {
 				f.connect(0, "online:", 10)

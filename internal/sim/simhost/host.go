@@ -32,6 +32,9 @@ type Host struct {
 	// advertised holds the address of the host's latest node with a transport of the application, by network. It outlasts the runs.
 	advertised map[string]transport.Addr
 
+	tcp        transport.Addr // see Deploy; it is set before the first run, and read without a lock
+	rejections int            // the calls of Reject that have not ended
+
 	used    Usage
 	hasNode atomic.Bool   // Usage.Node, which is set without a lock
 	trace   uint64        // hash of the inputs and outputs of the gossip nodes on this host
@@ -74,8 +77,11 @@ type Run struct {
 	endedAt    time.Duration
 	hasStarted bool           // see AwaitStart
 	onStart    func()         // wakes the caller of AwaitStart; may be nil
+	hasBooted  bool           // see NoteBooted
+	onBoot     []func()       // wake the callers of AwaitBoot
 	onKill     []func()       // see Clock.OnKill
 	onExit     []func()       // see Clock.AttachTransport
+	brokerEnds []func()       // see Broker.OnExit
 	joins      []func()       // callbacks that wake callers of Join when the function has returned
 	timers     []*timer       // armed timers
 	starting   []*func()      // goroutines that have not started yet
@@ -297,6 +303,7 @@ func (r *Run) kill() {
 	r.killedNode = r.runningNodes.Load() > 0
 	r.startCheck.Store(nil) // lets the node be garbage-collected
 	r.signalStart()
+	r.signalBoot()
 	r.Clock().Record(&simhook.Record{Kind: simhook.ProcessExited})
 	if r.host.run == r {
 		r.host.run = nil
@@ -325,6 +332,10 @@ func (r *Run) kill() {
 		go p.f() // the command has no effect now, but its caller may be waiting for a reply
 	}
 	r.posts = nil
+	for _, end := range r.brokerEnds {
+		end()
+	}
+	r.brokerEnds = nil
 	r.announceExit()
 	r.stop()
 }
