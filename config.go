@@ -35,7 +35,7 @@ type Config struct {
 	//
 	// A name must be unique in the cluster, and should stay the same across restarts, because the node's ID is
 	// derived from it. See [gossip.Config.Name] for the valid names. A node that has no Name but has a Dir or a
-	// Store keeps its ID when its address changes.
+	// Store of its own keeps its ID when its address changes.
 	Name string
 
 	// Zone names the availability zone in which the node runs, such as "eu-west-1a". By default the node has no
@@ -159,6 +159,13 @@ type Config struct {
 	// cannot be combined with Dir. The node does not close the Store.
 	Store storage.Store
 
+	// SharedStore declares that all nodes use the same Store, such as one table of a database. The entries then survive the loss of
+	// all nodes even if no name ever returns, as with the pods of a Kubernetes Deployment. By default each node needs its own store.
+	//
+	// SharedStore requires Store. Start fails with [gossip.ErrOtherStore] if the nodes that share the Store have another Cluster,
+	// or none of this node's Keys. See [gossip.Config.SharedStore] for the other rules.
+	SharedStore bool
+
 	// Host runs the node on a simulated machine, so that a test can use the production Config with one more field.
 	// By default the node runs on the real machine.
 	//
@@ -241,6 +248,7 @@ func (c *Config) check() error {
 	addIf(c.AllowPlaintext && c.Transport != nil,
 		"Config.Transport cannot be combined with AllowPlaintext: set that option of the Transport instead")
 	addIf(c.Dir != "" && c.Store != nil, "Config.Dir and Config.Store are mutually exclusive")
+	addIf(c.SharedStore && c.Store == nil, "Config.SharedStore requires Store, because nodes cannot share a Dir")
 	addIf(len(c.Persist) > 0 && c.Dir == "" && c.Store == nil && c.Host == nil, "Config.Persist requires Dir or Store")
 	addIf(slices.Contains(c.Persist, ""), "Config.Persist contains an empty prefix")
 	addIf(len(c.Meta) > gossip.MaxMeta, "Config.Meta has %d bytes, but the limit is %d", len(c.Meta), gossip.MaxMeta)

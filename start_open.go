@@ -72,6 +72,7 @@ func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err erro
 	override(&cfg.Transport, c.Transport)
 	override(&cfg.Clock, c.Clock)
 	override(&cfg.Store, c.Store)
+	override(&cfg.SharedStore, c.SharedStore)
 	override(&cfg.Logger, c.Logger)
 	if c.Transport == nil {
 		n.transport, n.addr = cfg.Transport, cfg.Transport.Addr()
@@ -178,7 +179,7 @@ func setIdentity(cfg *gossip.Config, addr transport.Addr) {
 	}
 	switch {
 	case cfg.NodeID != 0:
-	case cfg.Store != nil:
+	case cfg.Store != nil && !cfg.SharedStore:
 		cfg.KeepNodeID = true // the store belongs to one ID, and the address may differ at the next start
 	default:
 		cfg.NodeID = gossip.MakeNodeID(addr.String())

@@ -19,3 +19,15 @@ func (c *Config) keptPrefixes() []string {
 	}
 	return c.KeepInfos
 }
+
+// checkShared adds the problems of c.SharedStore to bad. The NodeID must have been derived from the Name.
+func (c *Config) checkShared(bad *problems) {
+	if !c.SharedStore {
+		return
+	}
+	bad.addIf(c.Store == nil, "SharedStore without a Store")
+	bad.addIf(c.keepsNone(), "SharedStore cannot be combined with the KeepInfos %q; leave out the Store on a node that persists no entries", noEntries)
+	bad.addIf(c.ClusterID == "", "SharedStore requires a ClusterID, which keeps other clusters out of the Store")
+	bad.addIf(c.KeepNodeID, "SharedStore cannot be combined with KeepNodeID, because a node needs its ID to find its part of the Store")
+	bad.addIf(c.NodeID == 0 && !c.KeepNodeID, "SharedStore requires a Name or a NodeID")
+}

@@ -216,6 +216,9 @@ func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	if g.cfg.Store == nil || g.cfg.keepsNone() {
 		desc.Capabilities |= uint64(wire.CapVolatile)
 	}
+	if g.cfg.SharedStore {
+		desc.Capabilities |= uint64(wire.CapShared)
+	}
 	if g.excusesSeeds.Load() && (len(g.cfg.Resolvers) == 0 || endpoint.IsLocalOnly(g.addr.Network(), g.addr.String())) {
 		desc.Capabilities |= uint64(wire.CapStartsAlone) // it has no seeds, or they are on its own machine
 	}

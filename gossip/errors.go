@@ -67,7 +67,8 @@ var (
 
 	// ErrOtherStore means that the entries in [Config.Store] belong to another node or cluster, or were written by
 	// a newer release in a format that this release cannot read. [Status.StoreError] wraps it if another node
-	// has begun to use the Store, and this one has no entries there.
+	// has begun to use the Store, and this one has no entries there. It also means that only one of two nodes that use a Store
+	// sets [Config.SharedStore], or that the nodes which share it have other keys.
 	ErrOtherStore = infodb.ErrOtherStore
 
 	// ErrBadKey means that a key is empty, longer than [Limits.Key] or not valid UTF-8, that it is reserved for

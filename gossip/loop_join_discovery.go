@@ -85,6 +85,9 @@ func (d *discovery) noteResult(node transport.Addr) {
 			return
 		}
 		s.searches, d.beganAt = true, d.now().Mono
+		if d.cfg.SharedStore {
+			d.jobs.Post(func() { d.step(core.Input{Kind: core.InOnBroker, Addrs: []wire.Addr{remote.ToWire(d.seed)}}) })
+		}
 	}
 	isOther := func(a wire.Addr) bool { return a != remote.ToWire(d.addr) }
 	d.setAlone(node == d.addr && !s.hasLink() && !slices.ContainsFunc(d.members.sorted(), isOther))

@@ -42,6 +42,11 @@ var (
 	errRepairOvertaken = errors.New("another write, or a node that has returned, gave the key a timestamp in the future " +
 		"during the repair; stop any such writer, and try again")
 	errRepairEvicted = fmt.Errorf("%w: the tombstone was evicted before all members had it; raise Limits.Tombstones", ErrLimit)
+
+	// The stores of the nodes that are gone have no part in a roll call, and would bring the timestamp back.
+	errRepairShared = fmt.Errorf("%w: a timestamp in the future cannot be repaired while a member has SharedStore; "+
+		"write the key without a Version until that time, or export the entries, correct the version, and import them into a new "+
+		"cluster with an empty store", ErrConfig)
 )
 
 // A repair is a call of Put with WriteOptions.Repair. Only the caller's goroutine may use it.
@@ -132,6 +137,9 @@ func (r *repair) write(ctx context.Context, deletion *core.Record) (blockedBy *c
 // delete deletes the key if the repair can finish in time, and returns the tombstone once all members have it. It returns nil if
 // the key has lost its timestamp in the future by then, as it does if another repair finishes first.
 func (r *repair) delete(ctx context.Context) (*core.Record, error) {
+	if r.g.hasSharingMember() {
+		return nil, errRepairShared
+	}
 	if err := r.checkTime(ctx); err != nil {
 		return nil, err
 	}
@@ -143,6 +151,16 @@ func (r *repair) delete(ctx context.Context) (*core.Record, error) {
 	}
 	r.state = keyDeleted
 	return r.awaitDeletion(ctx)
+}
+
+// hasSharingMember reports whether this node or another member, which may have failed, sets Config.SharedStore.
+func (g *Gossip) hasSharingMember() bool {
+	for key := range g.Infos(KeyNodeIDPrefix + separator) {
+		if id, ok := descriptorNode(key); ok && wire.Caps(g.liveness.Descriptor(uint64(id)).GetCapabilities()).Has(wire.CapShared) {
+			return true
+		}
+	}
+	return g.cfg.SharedStore
 }
 
 // checkTime makes trials until one shows that the rest of the repair fits before the deadline of ctx and the end of the value's

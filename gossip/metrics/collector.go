@@ -284,6 +284,7 @@ func gauges(s gossip.Status, isConnected, isCaughtUp bool) []single[float64] {
 			float64(len(s.PlaintextLinks))},
 		{"callbacks_pending", "Changes that are waiting for a callback or watch.", float64(s.CallbacksPending)},
 		{"infos_withheld", "Entries that the node is missing because they exceed size limits.", float64(s.Withheld)},
+		{"store_orphans", "Stores in a shared Store whose owners are gone, and that no node has taken over yet.", float64(s.Orphans)},
 		{"clock_offset_seconds", "Correction that the node adds to its clock. 0 unless most peers disagree with the clock.",
 			s.ClockOffset.Seconds()},
 		{"infos", "Entries in the node's replica, including the hidden announcements of failed members.", float64(s.Infos)},

@@ -13,7 +13,8 @@ import (
 //
 // Every node adds the departures that it sees, and merges its list with those of its peers. The list therefore outlives its
 // witnesses, and the descriptors of the members in it. Only the absent member itself ends an absence: by confirming that it has
-// caught up (see data_returns.go), or by leaving in good order if it persists nothing.
+// caught up (see data_returns.go), or by leaving in good order if it persists nothing. The exception is a member whose store another
+// node has taken over; see Core.listed.
 //
 // Whatever the list cannot name raises the floor, a time below which neededTo never falls. That is always safe, and costs only
 // the tombstones of the keys that are live at that time.
@@ -91,6 +92,21 @@ func (a *absences) merge(x wire.Absence) {
 	if len(a.list) > maxAbsences {
 		a.shorten()
 	}
+}
+
+// mergeOpen merges the floor and the open absences of a stored list.
+func (a *absences) mergeOpen(stored *wire.Absences) {
+	a.raiseFloor(stored.Floor)
+	for _, x := range stored.List {
+		if !x.HasEnded {
+			a.merge(x)
+		}
+	}
+}
+
+// names reports whether the list has an absence of the given run, which may have ended.
+func (a *absences) names(run wire.Run) bool {
+	return slices.ContainsFunc(a.list, func(x absence) bool { return x.Run == run })
 }
 
 // shorten removes the earliest element that no longer counts, or else the earliest of all, which the floor then covers.

@@ -41,18 +41,15 @@ func (w *witness) start(remembered uint64) {
 	for _, rec := range w.cfg.Stored {
 		w.startedAt = max(w.startedAt, rec.DeletedAt()) // the clock may have been set back
 	}
-	b := []byte(w.cfg.StoredAbsences)
-	switch f, err := wire.Decode(b, wire.LimitsOf(b)); {
-	case err == nil && f.Absences != nil:
-		w.absences.raiseFloor(f.Absences.Floor)
-		for _, x := range f.Absences.List {
+	switch stored := decodeStoredAbsences(w.cfg.StoredAbsences); {
+	case stored != nil:
+		w.absences.mergeOpen(stored)
+		for _, x := range stored.List {
 			if x.HasEnded {
 				w.returns.stored = append(w.returns.stored, x.Incarnation)
-			} else {
-				w.absences.merge(x)
 			}
 		}
-		if f.Absences.Ack < remembered {
+		if stored.Ack < remembered {
 			w.absences.raiseFloor(w.startedAt) // a later run has not stored its list, as after a rollback
 		}
 	case len(w.cfg.Stored) > 0:
@@ -77,6 +74,16 @@ func (c *Core) StoredAbsences() string {
 	all := c.absences.open()
 	all.List, all.Ack = append(all.List, c.returns.runsOfStore()...), c.inc // in a store, Ack is the last run that the list accounts for
 	return string(wire.AppendAbsences(nil, &all))
+}
+
+// decodeStoredAbsences is the inverse of Core.StoredAbsences. It returns nil if value is empty or malformed.
+func decodeStoredAbsences(value string) *wire.Absences {
+	b := []byte(value)
+	f, err := wire.Decode(b, wire.LimitsOf(b))
+	if err != nil {
+		return nil
+	}
+	return f.Absences
 }
 
 // AbsencesVersion returns a number that grows with each change to the list of absent members, and with the incarnation.
@@ -141,12 +148,12 @@ func (w *witness) described(id uint64, rec, old *Record) {
 
 // missing notes that the run with the descriptor desc has gone missing, as published at the given wall time.
 func (w *witness) missing(desc *Record, published int64) {
-	to := w.absences.timeOf(published)
-	if !capsOf(desc).Has(wire.CapAbsences) {
+	to, caps := w.absences.timeOf(published), capsOf(desc)
+	if !caps.Has(wire.CapAbsences) {
 		w.absences.raiseFloor(to)
 		return
 	}
-	w.absences.merge(wire.Absence{Run: wire.Run{Node: desc.Node, Incarnation: desc.Incarnation}, To: to})
+	w.absences.merge(wire.Absence{Run: wire.Run{Node: desc.Node, Incarnation: desc.Incarnation}, To: to, IsShared: caps.Has(wire.CapShared)})
 }
 
 // missingSinceLastRun is like missing, for an element of w.former.

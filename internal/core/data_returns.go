@@ -47,9 +47,9 @@ func (r *returns) runsOfStore() (runs []wire.Absence) {
 
 // hasDataOf reports whether this node has all that is left of the data of x, a run of its own ID. Otherwise that run had another
 // disk, which may yet return, or none. A run without a disk may still be running behind a partition, or may have been the last to know of
-// another absence.
+// another absence. The runs of one ID have the same part of a shared store, unless another node has taken it over.
 func (r *returns) hasDataOf(x *wire.Absence) bool {
-	return slices.Contains(r.own, x.Incarnation) || slices.Contains(r.stored, x.Incarnation)
+	return slices.Contains(r.own, x.Incarnation) || slices.Contains(r.stored, x.Incarnation) || x.IsShared && r.cfg.SharesStore
 }
 
 // isBehind reports whether the node has a reason to think that it is missing deletions.

@@ -25,6 +25,7 @@ type Absence struct {
 
 	HasEnded bool // field 4: the member has returned, and has persisted what it had missed
 	IsFinal  bool // field 5: the run persisted no entries and has left in good order, which ends all of its absences
+	IsShared bool // field 6: the run has [CapShared], so the absence also ends when its store has been taken over
 }
 
 // AppendAbsences appends a.
@@ -34,7 +35,7 @@ func AppendAbsences(b []byte, a *Absences) []byte {
 	b = appendUint(b, absencesAck, a.Ack)
 	b = appendUint(b, absencesFloor, uint64(a.Floor))
 	for _, x := range a.List {
-		b = appendIntegers(b, absencesList, x.Node, x.Incarnation, uint64(x.To), bit(x.HasEnded), bit(x.IsFinal))
+		b = appendIntegers(b, absencesList, x.Node, x.Incarnation, uint64(x.To), bit(x.HasEnded), bit(x.IsFinal), bit(x.IsShared))
 	}
 	return end(b, at)
 }
@@ -65,7 +66,7 @@ func decodeAbsences(p []byte, a *Absences, maxItems int) error {
 			if err := cmp.Or(v.decode(r.bytes()), needIncarnation(v[1], v[2])); err != nil {
 				return err
 			}
-			a.List = append(a.List, Absence{Run{v[1], v[2]}, int64(v[3]), v[4] != 0, v[5] != 0})
+			a.List = append(a.List, Absence{Run{v[1], v[2]}, int64(v[3]), v[4] != 0, v[5] != 0, v[6] != 0})
 		}
 	}
 	return r.err

@@ -12,6 +12,9 @@ import (
 // exports it under the same name.
 var ErrOtherStore = errors.New("gossip: incompatible store")
 
+// orShare ends the advice for a store that two nodes use.
+const orShare = ", or set SharedStore on all nodes and give them an empty one"
+
 // Owner identifies the node whose entries a store holds. A zero field means that the value is unknown.
 type Owner struct {
 	Node    uint64 `json:"node"`
@@ -34,7 +37,7 @@ func (o Owner) check(owner Owner) error {
 	switch {
 	case o.Node != 0 && owner.Node != 0 && o.Node != owner.Node:
 		return fmt.Errorf("%w: it belongs to %s, but this is %s. To use its entries, start with that ID or name, or set KeepNodeID%s",
-			ErrOtherStore, o.describe(), owner.describe(), otherwise)
+			ErrOtherStore, o.describe(), owner.describe(), otherwise+orShare)
 	case o.Cluster != "" && owner.Cluster != "" && o.Cluster != owner.Cluster:
 		return fmt.Errorf("%w: it belongs to cluster %q, but this node is in cluster %q. To use its entries, start with that ClusterID%s",
 			ErrOtherStore, o.Cluster, owner.Cluster, otherwise)
@@ -87,8 +90,8 @@ func (db *DB) findForeign(segments []*segment, owner Owner) map[string]error {
 		err := s.check(owner)
 		isKin := s.Origin == 0 || own.Origin == 0 || s.Origin == own.Origin || wasHidden[s.Origin] || db.seen[s.run] != nil
 		if err == nil && !isKin && (s.Node == 0 || s.Node != own.Node) && s.Name != own.Name && s.Name != owner.Name {
-			err = fmt.Errorf("%w: it has entries of the node named %q, but this one is named %q; give each node its own store",
-				ErrOtherStore, s.Name, owner.Name)
+			err = fmt.Errorf("%w: it has entries of the node named %q, but this one is named %q; give each node its own store%s",
+				ErrOtherStore, s.Name, owner.Name, orShare)
 		}
 		if err != nil {
 			err = readError(s.key(), err)

@@ -57,7 +57,7 @@ func (b *batch) adopt(found infodb.Contents) {
 		switch key := rec.Key(); {
 		case len(s.cfg.KeepInfos) == 0 && !syskeys.IsBan(key):
 			s.found.unrestored = append(s.found.unrestored, rec)
-		case syskeys.IsReserved(key), s.cfg.IsOwnBan(key):
+		case syskeys.IsReserved(key), s.isOwnBan(rec):
 		default:
 			if rec = restorable(rec, s.cfg.NodeID.Load()); rec != nil {
 				newer.byKey[key] = rec
@@ -151,14 +151,19 @@ func (s *Entries) noteFindings() {
 	s.changed.noteStored(found.newer.byKey)
 	s.writing.noteStored(found.newer.byKey)
 	for key := range found.newer.byKey {
-		if s.persists(key) {
-			continue
-		}
-		s.formerKeys[key] = true
-		if rec := s.cfg.Core().Record(key); rec != nil { // the node has it from a peer, and Note has skipped it
-			s.count(rec)
-			s.changed.add(change{Record: rec})
-		}
+		s.keep(key)
+	}
+}
+
+// keep makes the node persist key, even if Config.KeepInfos does not select it. No write may be in flight.
+func (s *Entries) keep(key string) {
+	if s.persists(key) {
+		return
+	}
+	s.formerKeys[key] = true
+	if rec := s.cfg.Core().Record(key); rec != nil { // the node has it already, and Note has skipped it
+		s.count(rec)
+		s.changed.add(change{Record: rec})
 	}
 }
 

@@ -35,6 +35,8 @@ var phrases = []string{
 	"the client of that watch is stuck; otherwise it is slow. The node and other watches",
 	"start with that ID or name, or set KeepNodeID", "start with that --name, or set --keep-id",
 	"start with that ClusterID", "start with that --cluster",
+	", or set SharedStore on all nodes and give them an empty one", "",
+	"set SharedStore on this node too, or give it a store of its own", "use another --store",
 	"each node its own store", "each node its own --store",
 	"Store.Get returns stale values, although it must see every Put that has returned", "its file system returns stale data",
 
