@@ -10,6 +10,7 @@
 // reproduces it. See "Failure reports" in docs/reference/testing.md for what else a report lists.
 //
 // Each [Host] gives the application a network, a clock and storage. [Host.Config] configures a gossip node.
+// A [Database] is one store for several hosts, whose calls can fail, stall or take effect late.
 // [Host.Listen], [Host.Send] and [Host.Call] support other protocols, including unmodified HTTP, gRPC and TLS.
 // [Sim.Do] names the test's operations so that a failure can list them, and a [History] also records their
 // results for a linearizability checker.

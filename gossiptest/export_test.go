@@ -13,3 +13,6 @@ func RunWithShortHangTimeout(t *testing.T, body func(*Sim)) {
 
 // Again reruns the current test in a child process with the given environment variables, and returns its output.
 var Again = again
+
+// JournalLen returns the number of writes that d keeps for a failover.
+func JournalLen(d *Database) int { return len(d.journal) }

@@ -59,6 +59,9 @@ func (r *Run) attach(store storage.Store) storage.Store {
 	if own, ok := store.(Store); ok && own.r == r {
 		return own
 	}
+	if remote, ok := store.(RemoteStore); ok && remote.Client() == r {
+		return store
+	}
 	s := &attachedStore{r: r, store: store}
 	r.host.attached.CompareAndSwap(nil, new(attachedStores))
 	r.w.mu.Lock()
