@@ -24,8 +24,8 @@ func (c *Core) AwaitsAdoption() bool { return c.restorer.phase == restoreAdopts 
 // 0 if there is none. Any other ready peer proves nothing about the store, because it may have started empty after all nodes were lost.
 func (c *Core) Source() uint64 { return c.catchUp.sharing.source }
 
-// SharesStore reports whether the given node is a member that shares a store, and is not suspected of having failed.
-func (c *Core) SharesStore(node uint64) bool { return c.isUnsuspected(node) && c.shares(node) }
+// SharesStore reports whether the given node is a member that shares a store, and is neither suspected nor banned.
+func (c *Core) SharesStore(node uint64) bool { return c.isPresent(node) && c.shares(node) }
 
 // HasLeftLast reports whether the latest known run of a node has deleted its own descriptor.
 func (c *Core) HasLeftLast(node uint64) bool {
@@ -39,10 +39,11 @@ func (e *env) shares(node uint64) bool {
 	return rec != nil && capsOf(rec).Has(wire.CapShared)
 }
 
-// isUnsuspected reports whether the given node has a live descriptor that no node suspects.
-func (e *env) isUnsuspected(node uint64) bool {
+// isPresent reports whether the given node has a live descriptor, and is neither suspected nor banned. Nobody suspects a banned
+// node when it stops, because it has no links.
+func (e *env) isPresent(node uint64) bool {
 	rec := e.liveInfo(syskeys.Descriptor(node))
-	return rec != nil && e.liveInfo(syskeys.Suspicion(node, rec.Stamp().Wall)) == nil
+	return rec != nil && e.liveInfo(syskeys.Suspicion(node, rec.Stamp().Wall)) == nil && e.liveInfo(syskeys.Ban(node)) == nil
 }
 
 // lacksAdopted reports whether the node shares a store, and has yet to get InAllAdopted.
@@ -145,7 +146,7 @@ func (c *Core) listed(owners []uint64) {
 	for _, x := range a.open().List {
 		switch {
 		case !x.IsShared:
-		case hasStore[x.Node] || c.isUnsuspected(x.Node): // a member ends its absence itself
+		case hasStore[x.Node] || c.isPresent(x.Node): // a member ends its absence itself
 			isAbsent[x.Node] = true
 		default:
 			x.HasEnded = true

@@ -51,8 +51,9 @@ type deployment struct {
 	db    *gossiptest.Database
 	hosts *gossiptest.Cluster[*pod]
 
-	common []option                 // for all pods
-	rule   func(*pod, call) verdict // sees the calls of db; may be nil
+	patience time.Duration            // how long a start may take
+	common   []option                 // for all pods
+	rule     func(*pod, call) verdict // sees the calls of db; may be nil
 
 	all     []*pod // by the index of the host
 	running []*pod // the pods that the service lists
@@ -99,7 +100,7 @@ func sweep(t *testing.T, scenario func(d *deployment, n int) (isReached bool)) {
 }
 
 func newDeployment(s *gossiptest.Sim) *deployment {
-	d := &deployment{Sim: s, db: &gossiptest.Database{MaxLag: 5 * time.Minute}}
+	d := &deployment{Sim: s, db: &gossiptest.Database{MaxLag: 5 * time.Minute}, patience: 10 * time.Minute}
 	d.hosts = gossiptest.NewCluster(s, 0, func(h *gossiptest.Host) *pod { return d.all[h.Index()].boot(h) })
 	return d
 }
@@ -109,6 +110,7 @@ type pod struct {
 	*grapevine.Node
 	d       *deployment
 	index   int
+	id      gossip.NodeID
 	options []option
 	cfg     grapevine.Config
 	tune    []func(*gossip.Config)
@@ -154,9 +156,9 @@ func seededBy(hosts ...int) option {
 
 func addressOf(host int) transport.Addr { return transport.MakeAddr("sim", fmt.Sprint("n", host)) }
 
-// skewNext sets the clock of the next pod ahead.
+// skewNext sets the clock of the next pod ahead, unless that is the first pod, for which the kit accepts no fault in advance.
 func (d *deployment) skewNext(by time.Duration) {
-	if by != 0 {
+	if by != 0 && len(d.all) > 0 {
 		d.Faults(fault.Fault{Kind: fault.Clock, At: d.Now(), For: 1000 * day, Nodes: []int{len(d.all)}, Amount: by.Seconds()})
 	}
 }
@@ -175,6 +177,7 @@ func (p *pod) boot(h *gossiptest.Host) *pod {
 			for _, f := range p.tune {
 				f(c)
 			}
+			p.id = cmp.Or(c.NodeID, gossip.MakeNodeID(c.Name))
 		},
 	}
 	for _, o := range p.options {
@@ -182,7 +185,7 @@ func (p *pod) boot(h *gossiptest.Host) *pod {
 	}
 	ctx, cancel := context.WithCancel(d.Context())
 	defer cancel()
-	defer h.Clock().AfterFunc(10*time.Minute, cancel).Stop()
+	defer h.Clock().AfterFunc(d.patience, cancel).Stop()
 	p.Node, p.err = grapevine.Start(ctx, p.cfg)
 	return p
 }
@@ -373,6 +376,12 @@ func (d *deployment) log() string {
 	return text.String()
 }
 
+// wantLog fails unless the log contains each of the given texts.
+func (d *deployment) wantLog(texts ...string) {
+	d.Helper()
+	d.wantError(errors.New(d.log()), nil, texts...)
+}
+
 func (d *deployment) wantQuietLog() {
 	d.Helper()
 	if text := d.log(); text != "" {
@@ -389,14 +398,8 @@ func (d *deployment) wantError(err, target error, texts ...string) {
 	}
 }
 
-// prefix returns what begins the keys of p in the database. It works while p is starting, unless p has the option withID.
-func (p *pod) prefix() string {
-	id := gossip.MakeNodeID(p.cfg.Name)
-	if p.Node != nil {
-		id = p.GetNodeID()
-	}
-	return fmt.Sprint(partPrefix, uint64(id), ".")
-}
+// prefix returns what begins the keys of p in the database.
+func (p *pod) prefix() string { return fmt.Sprint(partPrefix, uint64(p.id), ".") }
 
 func (p *pod) segments() []string { return p.d.keys(p.prefix() + "log.") }
 

@@ -26,7 +26,8 @@ const claimKey = infodb.IndexKey
 const noKey = "none"
 
 var errUnshared = fmt.Errorf("%w: a node without SharedStore has used it; give the nodes with SharedStore an empty store, "+
-	"and let them join the running nodes to get the entries", infodb.ErrOtherStore)
+	"and let them join the running nodes to get the entries. If it was shared before that node used it, delete %q from it",
+	infodb.ErrOtherStore, claimKey)
 
 // A claim is the value of claimKey, in JSON. The index of a part decodes as a claim without keys.
 type claim struct {

@@ -38,7 +38,7 @@ const (
 // A copyOf is a copy of the node's entries, which serves all orphans that had been merged when it was begun. The node makes one at a time.
 type copyOf struct {
 	isMaking bool  // whether Entries.Copy has yet to report
-	dueAt    int64 // the monotonic time from which the copy may be proved, or repeated if it has failed
+	dueAt    int64 // the monotonic time from which the copy may be proved, or followed by another
 	isValid  bool  // whether it has been made, and has not been lost since
 	isStuck  bool  // whether a Delete has failed, so that later orphans should not wait for the earlier ones
 }
@@ -134,11 +134,12 @@ func (a *Adopter) endRound(err error) {
 }
 
 // copyIfDue begins a copy if an orphan needs one, and the latest copy has served its purpose (rule S7). The new one may be proved once
-// it has lasted for the given delay.
+// it has lasted for the given delay. No other copy follows before then, or two idle sides of a partition would copy without a pause, each
+// because the other's copy is a new key.
 func (a *Adopter) copyIfDue(delay time.Duration) {
 	last := cmp.Or(a.copy, new(copyOf))
 	isInUse := last.isValid && !last.isStuck && len(a.filter(a.isInCopy)) > 0
-	if last.isMaking || isInUse || !last.isValid && a.now() < last.dueAt {
+	if last.isMaking || isInUse || a.now() < last.dueAt {
 		return
 	}
 	standby := a.standby()
