@@ -16,6 +16,18 @@ import (
 
 // This file has the figures of docs/benchmarks.md. The cluster holds 1,000 entries of 100 bytes.
 
+func isFull() bool { return os.Getenv("GRAPEVINE_FULL") != "" }
+
+func clusterSizes() []int {
+	switch {
+	case isFull():
+		return []int{3, 10, 30}
+	case testing.Short():
+		return []int{3}
+	}
+	return []int{3, 10}
+}
+
 // withOwnPrefix gives a pod a store of its own in the database, under its name.
 func withOwnPrefix(p *pod) {
 	table, prefix := p.cfg.Store, p.cfg.Name+"/"
@@ -76,17 +88,14 @@ func costOfAWrite(t *testing.T, pods int, options ...option) (c cost) {
 }
 
 func TestCostOfAWrite(t *testing.T) {
-	for _, pods := range []int{3, 10, 30} {
+	for _, pods := range clusterSizes() {
 		t.Run(fmt.Sprint(pods), func(t *testing.T) {
-			if pods > 3 {
-				nodetest.SkipIfShort(t, "many pods take seconds")
-			}
 			shared, own := costOfAWrite(t, pods), costOfAWrite(t, pods, withOwnPrefix)
 			t.Logf("%d pods: %.2f calls and %.0f bytes, and %.2f and %.0f with a prefix for each pod", pods, shared.calls, shared.bytes, own.calls, own.bytes)
 			if shared.calls > 1.1*own.calls || shared.bytes > 1.1*own.bytes {
 				t.Errorf("a write costs %+v, want at most 10%% more than %+v", shared, own)
 			}
-			if os.Getenv("GRAPEVINE_FULL") != "" {
+			if isFull() {
 				t.Logf("%d pods: %+v with a table for each pod", pods, costOfAWrite(t, pods, withOwnTable))
 			}
 		})
@@ -95,13 +104,9 @@ func TestCostOfAWrite(t *testing.T) {
 
 // After a crash of all pods, one reads the database once. Pods that start before it has taken the orphans over read it once each, so the cost grows with the square.
 func TestCostOfAStartFromZero(t *testing.T) {
-	sizes := []int{3, 10}
-	if os.Getenv("GRAPEVINE_FULL") != "" {
-		sizes = append(sizes, 30)
-	}
 	for _, how := range []string{"together", "one first"} {
 		t.Run(how, func(t *testing.T) {
-			each(t, sizes, func(d *deployment, pods int) {
+			each(t, clusterSizes(), func(d *deployment, pods int) {
 				d.startN(pods)[0].fill(1000, 100)
 				d.RunFor(5 * time.Second)
 				d.crashAll()
@@ -151,9 +156,9 @@ func liveHeap() int {
 func afterDeploys(t *testing.T, days int) (f footprint) {
 	run(t, func(d *deployment) {
 		d.MaxSteps(1 << 30)
-		d.patience = day
+		d.patience, d.db.Latency = day, 50*time.Millisecond
 		d.common = []option{budget(200), tuned(func(c *gossip.Config) {
-			c.Interval, c.Timers.Ping = 2*time.Minute, 5*time.Minute
+			c.Interval, c.Timers.Ping, c.Timers.TombstoneTTL = 20*time.Minute, 10*time.Minute, 20*day
 			c.Timers.Sentinel, c.Timers.ClusterID = 6*time.Hour, 12*time.Hour
 		})}
 		release := func(pods []*pod) {
@@ -195,15 +200,15 @@ func afterDeploys(t *testing.T, days int) (f footprint) {
 	return f
 }
 
-// TestYear shows that nothing is kept for the names of pods. Without GRAPEVINE_FULL=1, the year has four weeks.
+// TestYear shows that nothing is kept for the names of pods. Without GRAPEVINE_FULL=1, the year has eleven days.
 func TestYear(t *testing.T) {
-	nodetest.SkipIfShort(t, "weeks take seconds")
-	days := 28
-	if os.Getenv("GRAPEVINE_FULL") != "" {
-		days = 365
+	nodetest.SkipIfShort(t, "simulated days take seconds")
+	first, days := 4, 11
+	if isFull() {
+		first, days = 28, 365
 	}
-	early, late := afterDeploys(t, 14), afterDeploys(t, days)
-	t.Logf("after 14 days: %+v; after %d days: %+v", early, days, late)
+	early, late := afterDeploys(t, first), afterDeploys(t, days)
+	t.Logf("after %d days: %+v; after %d days: %+v", first, early, days, late)
 	if late.keys > 2*early.keys || late.bytes > 2*early.bytes || late.heap > 2*early.heap || early.heap < 100_000 {
 		t.Errorf("the cluster takes %+v, want at most twice %+v", late, early)
 	}

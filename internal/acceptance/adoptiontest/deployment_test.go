@@ -62,10 +62,8 @@ type deployment struct {
 // run runs a scenario with one seed. TestSearch checks that runs are reproducible, so a scenario need not run twice.
 func run(t *testing.T, scenario func(d *deployment)) {
 	t.Helper()
-	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-		s.SkipCheck()
-		scenario(newDeployment(s))
-	})
+	t.Setenv("GOSSIPTEST_CHECK", "none")
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) { scenario(newDeployment(s)) })
 }
 
 // each runs a scenario for each of the given values. Under -short, it takes only the first.
