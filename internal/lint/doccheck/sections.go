@@ -1,6 +1,7 @@
 package doccheck
 
 import (
+	"bytes"
 	"fmt"
 	"io/fs"
 	"path"
@@ -14,7 +15,7 @@ var (
 )
 
 // Sections checks that every section that the given Go files cite is a heading of its page. A citation has the form
-// "Callbacks" in gossip/DESIGN.md, may list several titles, and may span the lines of a comment. The page is relative
+// "Compatibility" in docs/internals/protocol.md, may list several titles, and may span the lines of a comment. The page is relative
 // to the directory of the Go file, or else to the nearest directory above it that has such a page.
 func Sections(fsys fs.FS, sources []string) []error {
 	var errs []error
@@ -22,6 +23,9 @@ func Sections(fsys fs.FS, sources []string) []error {
 		text, err := fs.ReadFile(fsys, source)
 		if err != nil {
 			errs = append(errs, err)
+			continue
+		}
+		if !bytes.Contains(text, []byte(".md")) {
 			continue
 		}
 		unwrapped := commentBreak.ReplaceAllString(string(text), " ")
