@@ -1,5 +1,5 @@
 # Exhaustive and random searches for faults.
-parts=(histories schedules model chaos fuzzing store_faults overlaps discovery replacements absences ratelimit_plans bridge_plans)
+parts=(histories schedules model chaos fuzzing store_faults overlaps adoption discovery replacements absences ratelimit_plans bridge_plans)
 
 # histories checks convergence after all short histories of one key.
 histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestHistories$' ./internal/core; }
@@ -66,6 +66,14 @@ overlaps() {
 	local package=./internal/acceptance/overlaptest status=0
 	full_size '.*' -skip='^TestOverlaps$' "$package" | grep -Ev '^(=== | +--- PASS)' || status=1
 	GRAPEVINE_OVERLAPS=$(portion 7000),$seed go test -count=1 -v -timeout=1h -run='^TestOverlaps$' "$package" || status=1
+	return "$status"
+}
+
+# adoption runs pods on one shared database: first the costs with up to 30 pods and a year of deploys, and then 2,000 random histories.
+adoption() {
+	local package=./internal/acceptance/adoptiontest status=0
+	GOGC=400 full_size 'Cost.*|Year' -cpu=1 "$package" | grep -v '^=== ' || status=1
+	GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=$(portion 2000) GOGC=400 go test -count=1 -cpu=1 -timeout=1h -run='^TestSearch$' "$package" || status=1
 	return "$status"
 }
 

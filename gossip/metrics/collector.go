@@ -69,6 +69,8 @@
 // grapevine_clock_offset_seconds, grapevine_certificate_needs_care, grapevine_store_errors_total and
 // grapevine_resolver_errors_total. The description of each alert says how to respond.
 //
+// With a shared store, grapevine_store_orphans is [gossip.Status.Orphans]. It should return to 0 within minutes of a deploy.
+//
 // # Symptoms
 //
 // These changes in the other metrics have a likely cause:

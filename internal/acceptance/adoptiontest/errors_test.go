@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// This file tests that no mistake and no fault of the database is silent (rules S1 and S2).
+// This file tests that no mistake and no fault of the database is silent (rules D1 and D2).
 
 // withKeys sets keys that are named by letters. The simulated network ignores them, so only the database can refuse the pod.
 func withKeys(names string) option {

@@ -349,7 +349,7 @@ func TestVeryLatePut(t *testing.T) {
 	})
 }
 
-// An orphan would bring a repaired timestamp back, so the repair is refused (rule S10), whoever makes it. Both ways that the error names
+// An orphan would bring a repaired timestamp back, so the repair is refused (rule D10), whoever makes it. Both ways that the error names
 // work.
 func TestRepairIsRefused(t *testing.T) {
 	each(t, []string{"sharing pod", "node without a store"}, func(d *deployment, who string) {

@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 )
 
-// This file tests what a pod holds when it becomes ready (rules S3 to S5).
+// This file tests what a pod holds when it becomes ready (rules D3 to D5).
 
 func TestFromZero(t *testing.T) {
 	run(t, func(d *deployment) {

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// This file tests that a takeover ends, and that no moment of it loses a write (rules S6 to S9).
+// This file tests that a takeover ends, and that no moment of it loses a write (rules D6 to D9).
 
 // history gives the store of p several segments, 30 entries, and a deleted key.
 func (p *pod) history() {

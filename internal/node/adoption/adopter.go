@@ -72,7 +72,7 @@ const (
 )
 
 // An otherStore is the store of another node. A new key, or an owner that shares the table, makes the Adopter forget what it has
-// done with that store (rule S9).
+// done with that store (rule D9).
 type otherStore struct {
 	owner   uint64
 	keys    []string // sorted, as of the last List
@@ -160,7 +160,7 @@ func (a *Adopter) Orphans() int { return int(a.orphans.Load()) }
 
 func (a *Adopter) now() int64 { return a.cfg.Jobs.Now().Mono }
 
-// isOrphan implements rule S3.
+// isOrphan implements rule D3.
 func (a *Adopter) isOrphan(s *otherStore) bool { return !a.cfg.Core().SharesStore(s.owner) }
 
 // filter returns the stores for which is returns true, in the order of their owners.

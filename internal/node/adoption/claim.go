@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// This file keeps other clusters out of the table (rule S1). Nodes exchange entries through the table without ever linking, so the checks
+// This file keeps other clusters out of the table (rule D1). Nodes exchange entries through the table without ever linking, so the checks
 // of the handshake do not protect it.
 
 // claimKey is the key of the claim. A store of a single node has its index there, so a node without the setting finds a version that it

@@ -2,7 +2,7 @@
 //
 // Each node keeps a complete store of its own in the table, with package persist, and takes over the stores of the nodes that are
 // gone. Such a store is called an orphan. The core treats its records like those of a disk that has returned, so this package never
-// decides which of two records wins. The rules S1 to S10 are in docs/internals/store.md.
+// decides which of two records wins. The rules D1 to D10 are in docs/internals/store.md.
 //
 // # Format
 //

@@ -19,7 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// This file reads stores, and gives their records to the core (rule S5).
+// This file reads stores, and gives their records to the core (rule D5).
 
 // The core gets the records of batchKeys keys in one step. The pause between two steps lets nodes that start together skip the entries
 // that they have received from each other.

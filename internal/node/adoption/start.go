@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 )
 
-// This file reads the stores that a node needs before it is ready (rule S4).
+// This file reads the stores that a node needs before it is ready (rule D4).
 
 // startPauses are the delays after failed rounds of a start.
 var startPauses = backoff.New(250*time.Millisecond, 4*time.Second)

@@ -15,7 +15,7 @@ import (
 // rootPrefix begins each key of the table, and each key that a node uses in its part.
 const rootPrefix = "gossip."
 
-// A part is the store of one node in the table (rule S2).
+// A part is the store of one node in the table (rule D2).
 type part struct {
 	table  storage.Store
 	prefix string // takes the place of rootPrefix

@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// This file takes orphans over while the node runs (rules S6 to S9). The node reads an orphan, copies its own entries, proves that the
+// This file takes orphans over while the node runs (rules D6 to D9). The node reads an orphan, copies its own entries, proves that the
 // copy has lasted, and deletes what it has read.
 
 const (
@@ -133,7 +133,7 @@ func (a *Adopter) endRound(err error) {
 	a.noteResult(err)
 }
 
-// copyIfDue begins a copy if an orphan needs one, and the latest copy has served its purpose (rule S7). The new one may be proved once
+// copyIfDue begins a copy if an orphan needs one, and the latest copy has served its purpose (rule D7). The new one may be proved once
 // it has lasted for the given delay. No other copy follows before then, or two idle sides of a partition would copy without a pause, each
 // because the other's copy is a new key.
 func (a *Adopter) copyIfDue(delay time.Duration) {
@@ -163,7 +163,7 @@ func (a *Adopter) copyIfDue(delay time.Duration) {
 	})
 }
 
-// prove continues the round with a proof of the copy (rule S8).
+// prove continues the round with a proof of the copy (rule D8).
 func (a *Adopter) prove() {
 	a.own.Entries.Prove(func(listedAt int64, err error) {
 		switch {
@@ -183,7 +183,7 @@ func (a *Adopter) prove() {
 
 var errSlowProof = fmt.Errorf("the store has taken more than %v for a List, which is too long to delete anything safely", proofLife)
 
-// delete deletes the pending keys of the orphans in the copy, in their order, until the given monotonic time (rule S9). It stops at the
+// delete deletes the pending keys of the orphans in the copy, in their order, until the given monotonic time (rule D9). It stops at the
 // first error, which may be the sign of a failover.
 func (a *Adopter) delete(until int64) {
 	orphans := a.filter(a.isInCopy)
