@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"runtime"
+	"slices"
 	"testing"
 	"time"
 
@@ -192,8 +193,8 @@ func afterDeploys(t *testing.T, days int) (f footprint) {
 			}
 		}
 		stats, with := d.db.Stats(), liveHeap()
-		d.crashAll()
-		d.RunFor(time.Hour)
+		d.stop(slices.Clone(d.running)...)
+		d.RunFor(day) // the simulator lets go of a timer only when it is due
 		release(d.all)
 		f = footprint{len(d.all), stats.Keys, stats.Bytes, with - liveHeap()}
 	})
