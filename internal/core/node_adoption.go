@@ -21,7 +21,7 @@ type sharing struct {
 func (c *Core) AwaitsAdoption() bool { return c.restorer.phase == restoreAdopts && c.MayWrite() }
 
 // Source returns the ID of a ready peer that shares a store, and whose entries this node has received before InAllAdopted. It returns
-// 0 if there is none. Any other ready peer proves nothing about the store, because it may have started empty after all nodes were lost.
+// 0 without such a peer. Any other ready peer proves nothing about the store, because it may have started empty after all nodes were lost.
 func (c *Core) Source() uint64 { return c.catchUp.sharing.source }
 
 // SharesStore reports whether the given node is a member that shares a store, and is neither suspected nor banned.
@@ -39,7 +39,7 @@ func (e *env) shares(node uint64) bool {
 	return rec != nil && capsOf(rec).Has(wire.CapShared)
 }
 
-// isPresent reports whether the given node has a live descriptor, and is neither suspected nor banned. Nobody suspects a banned
+// isPresent reports whether the given node has a live descriptor, and is neither suspected nor banned. No member suspects a banned
 // node when it stops, because it has no links.
 func (e *env) isPresent(node uint64) bool {
 	rec := e.liveInfo(syskeys.Descriptor(node))

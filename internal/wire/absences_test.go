@@ -17,27 +17,15 @@ func absencesFrame() *wire.Frame {
 	return &wire.Frame{
 		Infos: []wire.Info{{Body: wire.Body{Node: 1, Seq: 2, ExposedSince: 9}.With("a", "")}},
 		Absences: &wire.Absences{Seq: 1, Ack: 2, Floor: 3, List: []wire.Absence{
-			{Run: wire.Run{Node: 4, Incarnation: 5}, To: 6},
+			{Run: wire.Run{Node: 4, Incarnation: 5}, To: 6, IsShared: true},
 			{Run: wire.Run{Node: 7, Incarnation: 8}, HasEnded: true, IsFinal: true},
 		}},
 	}
 }
 
-func TestSharedAbsence(t *testing.T) {
-	const want = "a2020a" + "22080804100518063001"
-	x := wire.Absence{Run: wire.Run{Node: 4, Incarnation: 5}, To: 6, IsShared: true}
-	b := wire.AppendAbsences(nil, &wire.Absences{List: []wire.Absence{x}})
-	if got := hex.EncodeToString(b); got != want {
-		t.Errorf("AppendAbsences() = %s, want %s", got, want)
-	}
-	if f, err := wire.Decode(b, wire.LimitsOf(b)); err != nil || f.Absences.List[0] != x {
-		t.Errorf("Decode() = %+v, %v, want %+v", f, err, x)
-	}
-}
-
 // Stores hold these bytes too, so the encoding must not change.
 func TestAbsences(t *testing.T) {
-	const want = "2a140a0161120f0a051d43beb7e82001880102f00109" + "a20218080110021803" + "2206080410051806" + "22080807100820012801"
+	const want = "2a140a0161120f0a051d43beb7e82001880102f00109" + "a2021a080110021803" + "22080804100518063001" + "22080807100820012801"
 	f := absencesFrame()
 	b := encode(f)
 	if got := hex.EncodeToString(b); got != want {

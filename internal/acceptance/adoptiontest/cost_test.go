@@ -20,11 +20,8 @@ import (
 func isFull() bool { return os.Getenv("GRAPEVINE_FULL") != "" }
 
 func clusterSizes() []int {
-	switch {
-	case isFull():
+	if isFull() {
 		return []int{3, 10, 30}
-	case testing.Short():
-		return []int{3}
 	}
 	return []int{3, 10}
 }
@@ -89,10 +86,12 @@ func costOfAWrite(t *testing.T, pods int, options ...option) (c cost) {
 }
 
 func TestCostOfAWrite(t *testing.T) {
+	nodetest.SkipIfShort(t, "the measurement takes seconds")
 	for _, pods := range clusterSizes() {
 		t.Run(fmt.Sprint(pods), func(t *testing.T) {
 			shared, own := costOfAWrite(t, pods), costOfAWrite(t, pods, withOwnPrefix)
-			t.Logf("%d pods: %.2f calls and %.0f bytes, and %.2f and %.0f with a prefix for each pod", pods, shared.calls, shared.bytes, own.calls, own.bytes)
+			t.Logf("%d pods: %.2f calls and %.0f bytes, and %.2f and %.0f with a prefix for each pod",
+				pods, shared.calls, shared.bytes, own.calls, own.bytes)
 			if shared.calls > 1.1*own.calls || shared.bytes > 1.1*own.bytes {
 				t.Errorf("a write costs %+v, want at most 10%% more than %+v", shared, own)
 			}
@@ -105,6 +104,7 @@ func TestCostOfAWrite(t *testing.T) {
 
 // After a crash of all pods, one reads the database once. Pods that start before it has taken the orphans over read it once each, so the cost grows with the square.
 func TestCostOfAStartFromZero(t *testing.T) {
+	nodetest.SkipIfShort(t, "the measurement takes seconds")
 	for _, how := range []string{"together", "one first"} {
 		t.Run(how, func(t *testing.T) {
 			each(t, clusterSizes(), func(d *deployment, pods int) {

@@ -82,7 +82,7 @@ func sweep(t *testing.T, scenario func(d *deployment, n int) (isReached bool)) {
 	t.Helper()
 	step := 1
 	if testing.Short() {
-		step = 12
+		step = 20
 	}
 	isReached := true
 	for n := 1; isReached && !t.Failed(); n += step {

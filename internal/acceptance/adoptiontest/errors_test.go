@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -189,12 +190,16 @@ func TestClaimChangesUnderARunningPod(t *testing.T) {
 	})
 }
 
-// No store of a single pod has 1,000 keys, but the database has.
+// The store of each pod fits on one page of a List, but the database does not.
 func TestListHasOnlyAFirstPage(t *testing.T) {
 	run(t, func(d *deployment) {
-		d.rule = func(*pod, call) verdict { return verdict{MaxKeys: 1000} }
+		page, writes := 1000, 270
+		if testing.Short() {
+			page, writes = 100, 27
+		}
+		d.rule = func(*pod, call) verdict { return verdict{MaxKeys: page} }
 		pods := d.startN(4)
-		for i := range 270 {
+		for i := range writes {
 			for _, p := range pods {
 				p.set(fmt.Sprint("k:", i), "1", stored)
 			}
@@ -206,7 +211,7 @@ func TestListHasOnlyAFirstPage(t *testing.T) {
 		_, err := d.tryStart()
 		d.wantError(err, nil, rule)
 		d.rule = nil
-		d.start().wantFilled(270)
+		d.start().wantFilled(writes)
 	})
 }
 
@@ -307,6 +312,7 @@ func TestCallsHang(t *testing.T) {
 
 // The database has room for ten copies. Pods that live for a minute do not fill it.
 func TestShortLivesInALimitedDatabase(t *testing.T) {
+	nodetest.SkipIfShort(t, "TestShortLives covers the rule")
 	run(t, func(d *deployment) {
 		d.db.SetCapacity(10 * 200_000)
 		p := d.start()

@@ -50,7 +50,7 @@ func Fingerprints(keys [][]byte, allowsPlaintext bool) (fingerprints []string) {
 	return fingerprints
 }
 
-// readClaim returns the value of claimKey in store, or nil if there is none.
+// readClaim returns the value of claimKey in store, or nil if that key is absent.
 func readClaim(ctx context.Context, store storage.Store) (found *claim, err error) {
 	err = infodb.ReadValue(ctx, store, claimKey, func(value []byte) error {
 		found = new(claim)
@@ -80,11 +80,12 @@ func (c *claim) check(found *claim) error {
 }
 
 func (c *claim) otherCluster(found *claim) error {
-	return fmt.Errorf("%w: the nodes of cluster %q share it, but this node is in cluster %q; start with that name, or give this cluster a store of its own",
-		infodb.ErrOtherStore, found.Cluster, c.Cluster)
+	return fmt.Errorf("%w: the nodes of cluster %q share it, but this node is in cluster %q; "+
+		"start with that name, or give this cluster a store of its own", infodb.ErrOtherStore, found.Cluster, c.Cluster)
 }
 
-// assert checks the claim of the table, and stores c if there is none. With replacesKeys, it also does so if only the keys differ.
+// assert checks the claim of the table, and stores c if the table has no claim. With replacesKeys, it also does so if only
+// the keys differ.
 func (c *claim) assert(ctx context.Context, table storage.Store, replacesKeys bool) error {
 	found, err := readClaim(ctx, table)
 	switch {

@@ -12,7 +12,7 @@
 // # Why no write is lost
 //
 // A node deletes only keys that it has read, and only after it has stored all of its entries in segments that are younger than that
-// read. Whoever deletes those segments must in turn have read them, and has made a still younger copy. The youngest copy of a record
+// read. A node that deletes those segments must in turn have read them, and has made a still younger copy. The youngest copy of a record
 // therefore always remains, even if two nodes take each other for dead, or if a Delete takes effect late. That holds whichever node
 // takes an orphan over, and whether or not its owner is running. The choice of the node, and the wait for a quiet store, only save work.
 //
