@@ -58,11 +58,18 @@ func (u *catchUp) noteSource(l *link, peer distances) {
 
 // announced returns the distances that the node tells its peers. A node that shares a store can catch up, and even be ready by the other
 // rules, before it has published what that store holds. Until then, no peer may take its entries for all that there are.
+//
+// Any other node can be ready before it has republished its disk. It then reports a ready node at one hop, so that its peers neither
+// become ready from it (rule U4) nor conclude that no node is ready (rule U6).
 func (u *catchUp) announced() distances {
 	if u.cfg.SharesStore && u.phase.isCaughtUp() && (!u.sharing.hasAdopted || u.restoring) {
 		return distances{toReady: farBehind, toCaughtUp: farBehind, restoring: true}
 	}
-	return u.distances()
+	d := u.distances()
+	if u.restoring {
+		d.toReady = max(d.toReady, 1)
+	}
+	return d
 }
 
 // isAdopting reports whether the peer of l shares a store, and has yet to publish what it finds there.

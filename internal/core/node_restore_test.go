@@ -323,3 +323,72 @@ func TestOverdueRecordOfAnotherProcess(t *testing.T) {
 		}
 	}
 }
+
+// The node has caught up, and has the same digest as its only seed. But digests omit the entries that have yet to be republished.
+func TestNodeIsNotReadyWhileAPeerRestores(t *testing.T) {
+	for _, tt := range []struct {
+		name            string
+		behind, toReady uint64
+	}{
+		{"the peer knows of no node that has caught up", 17, 0},
+		{"the peer is catching up", 1, 17},
+		{"the peer has caught up", 0, 17},
+		{"a peer of the peer restores", 0, 18},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w, p := joinedNode(t, false)
+			c := w.nodes[1].core
+			p.send(agreement(w, 0, 8)())
+			keepUp(w, p, 10*second, agreement(w, tt.behind, tt.toReady))
+			if !c.CaughtUp() || c.Ready() {
+				t.Fatalf("CaughtUp() = %t and Ready() = %t, want true and false", c.CaughtUp(), c.Ready())
+			}
+			// The entries have been republished, and are on their way. The distance is an echo.
+			keepUp(w, p, 2*second, func() []byte { return wire.AppendPing(nil, wire.Ping{Digest: c.Digest() + 1, HopsToReady: 19}) })
+			if c.Ready() {
+				t.Fatal("the node is ready, want it to compare its entries again")
+			}
+			keepUp(w, p, 2*second, agreement(w, 0, 8))
+			wantReady(t, w, "with the republished entries", true)
+		})
+	}
+}
+
+// Until a node has republished its disk, no ping of its own may let a peer become ready.
+func TestRestoringNodeSaysSo(t *testing.T) {
+	type status struct{ behind, toReady uint64 }
+	for _, tt := range []struct {
+		name          string
+		peer          status
+		isInSync      bool
+		during, after status
+	}{
+		{name: "it is catching up", peer: status{0, 8}, during: status{1, 17}, after: status{1, 17}},
+		{name: "it has caught up", peer: status{0, 8}, isInSync: true, during: status{0, 17}, after: status{0, 8}},
+		{name: "it is ready", peer: status{0, 0}, isInSync: true, during: status{0, 1}, after: status{0, 0}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w, p := joiningNode(t, 10, func(cfg *core.Config) {
+				cfg.Resolvers = 1
+				for i := range 600 { // three batches
+					cfg.Stored = append(cfg.Stored, storedInfo(fmt.Sprint("k", i), "v", 5))
+				}
+			})
+			p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
+			for i, want := range []status{tt.during, tt.after} {
+				p.drop()
+				id := uint64(100 + i)
+				p.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: id, Same: tt.isInSync, HopsBehind: tt.peer.behind, HopsToReady: tt.peer.toReady}))
+				pings := p.recvAll().pings
+				at := slices.IndexFunc(pings, func(q wire.Ping) bool { return q.ID == id })
+				if at < 0 {
+					t.Fatalf("the node sends %+v, want a response to ping %d", pings, id)
+				}
+				if got := (status{pings[at].HopsBehind, pings[at].HopsToReady}); got != want {
+					t.Errorf("response %d has %+v, want %+v", i, got, want)
+				}
+				w.run(100 * ms)
+			}
+		})
+	}
+}

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -26,6 +27,7 @@ type spec struct {
 	ip         string
 	disk       storage.Store // nil means none
 	rate       int           // bytes per second that the process receives on each link; 0 means unlimited
+	lineRate   int           // bytes per second of the machine's line, in both directions; 0 means unlimited
 	deadline   time.Duration // of the context of Start; 0 means none
 	shift      time.Duration // the offset of the clock on which that deadline is stated
 	isCutOff   bool          // its dials, and those to it, time out
@@ -77,6 +79,9 @@ func (s *site) launch(sp spec) *pod {
 	}
 	if sp.isRejected {
 		p.reject()
+	}
+	if sp.lineRate > 0 {
+		s.Faults(fault.Fault{Kind: fault.HostRate, Nodes: []int{s.Index(p.ip)}, Amount: float64(sp.lineRate), At: s.Now(), For: forever})
 	}
 	if sp.Clock != nil {
 		s.SkipCheck() // the simulator does not schedule a node that has another clock

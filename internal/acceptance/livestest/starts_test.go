@@ -74,31 +74,37 @@ func TestBootstrapWhileTheFirstNodeCatchesUp(t *testing.T) {
 // Both nodes crash during the first join of node 1. It returns first, and for half a minute the service lists no other pod.
 func TestHalfJoinedNodeReturnsFirst(t *testing.T) {
 	const rows = 600
+	lines := map[string]func(*spec){
+		"slow to receive":         func(s *spec) { s.rate = 50_000 },
+		"slow in both directions": func(s *spec) { s.lineRate = 50_000 },
+	}
 	for name, change := range inOrder(map[string]func(*spec){"Start": func(*spec) {}, "WaitReady": strict}) {
-		for _, after := range []time.Duration{4 * time.Second, 6 * time.Second} {
-			liveWith(t, 2, service, fmt.Sprint(name, ", killed after ", after), func(f *fleet) {
-				f.change(change)
-				f.ordered(0)
-				for i := range rows {
-					f.pods[0].put(fmt.Sprint("row:", i), strings.Repeat("x", 1000), nil)
-				}
-				f.RunFor(10 * time.Second)
-				f.specs[1].rate = 50_000
-				f.begin(1)
-				if f.pods[1].wait(after) {
-					f.Fatal("the first start has ended, want it to be interrupted")
-				}
-				f.crash(0, 1)
+		for line, slow := range inOrder(lines) {
+			for _, after := range []time.Duration{4 * time.Second, 6 * time.Second} {
+				liveWith(t, 2, service, fmt.Sprint(name, ", ", line, ", killed after ", after), func(f *fleet) {
+					f.change(change)
+					f.ordered(0)
+					for i := range rows {
+						f.pods[0].put(fmt.Sprint("row:", i), strings.Repeat("x", 1000), nil)
+					}
+					f.RunFor(10 * time.Second)
+					slow(&f.specs[1])
+					f.begin(1)
+					if f.pods[1].wait(after) {
+						f.Fatal("the first start has ended, want it to be interrupted")
+					}
+					f.crash(0, 1)
 
-				f.begin(1)
-				if !f.pods[1].wait(30 * time.Second) {
-					f.begin(0)
-				}
-				f.await(1)
-				if got := nodetest.CountInfos(f.pods[1].Gossip, "row:"); got != rows {
-					f.Errorf("the node is ready after %v with %d of %d rows, want it to wait for its former peer", f.pods[1].took, got, rows)
-				}
-			})
+					f.begin(1)
+					if !f.pods[1].wait(30 * time.Second) {
+						f.begin(0)
+					}
+					f.await(1)
+					if got := nodetest.CountInfos(f.pods[1].Gossip, "row:"); got != rows {
+						f.Errorf("the node is ready after %v with %d of %d rows, want it to wait for its former peer", f.pods[1].took, got, rows)
+					}
+				})
+			}
 		}
 	}
 }
