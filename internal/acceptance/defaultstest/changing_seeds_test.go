@@ -79,16 +79,18 @@ func TestNewResolverOfWaitingSeed(t *testing.T) {
 	}
 }
 
-// Each node passes the same, correct list to SetResolvers at intervals. A node that checks its seeds during a lookup waits for them
-// anew, so the interval differs from that of the checks. Otherwise the outcome would depend on their phase.
+// Each node passes the same, correct list to SetResolvers at intervals. The outcome must not depend on which of the node's checks
+// of its seeds fall into a lookup.
 func TestNewClusterWithRepeatedSetResolvers(t *testing.T) {
-	const interval = 1100 * time.Millisecond
+	const ms = time.Millisecond
 	type row struct {
-		size  int
-		delay time.Duration
+		size            int
+		interval, delay time.Duration
 	}
-	for _, tt := range sample(1, row{3, 300 * time.Millisecond}, row{12, 100 * time.Millisecond}) {
-		wantReady(t, fmt.Sprint(tt.size, " nodes"), tt.size, func(c *newCluster) {
+	rows := []row{{3, 900 * ms, 300 * ms}, {3, 1000 * ms, 300 * ms}, {12, 1000 * ms, 100 * ms}, {3, 1100 * ms, 300 * ms},
+		{3, 333 * ms, 300 * ms}, {3, 500 * ms, 300 * ms}, {3, 1000 * ms, 950 * ms}, {3, 2000 * ms, 1500 * ms}}
+	for _, tt := range sample(1, rows...) {
+		wantReady(t, fmt.Sprint(tt.size, " nodes, every ", tt.interval, " for ", tt.delay), tt.size, func(c *newCluster) {
 			names := numbered(tt.size)
 			for i := 0; c.countReady() < tt.size && c.Now() < 2*time.Minute; i++ {
 				if list := c.slowStatic(tt.delay, names...); i < tt.size {
@@ -96,7 +98,7 @@ func TestNewClusterWithRepeatedSetResolvers(t *testing.T) {
 				} else {
 					c.bare[i%tt.size].SetResolvers(list)
 				}
-				c.RunFor(interval / time.Duration(tt.size))
+				c.RunFor(tt.interval / time.Duration(tt.size))
 			}
 			if got := c.countReady(); got != tt.size {
 				c.Errorf("only %d nodes are ready while the calls go on: %v", got, c.bare[tt.size-1].CheckReady())
