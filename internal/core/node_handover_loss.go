@@ -24,7 +24,7 @@ const (
 )
 
 // Loss returns the outcome of the handover, or the outcome that it would have if it ended now. It returns NoLoss before OpLeave.
-// The function isStored reports whether the node persists a key.
+// The function isStored reports whether the node's store has the latest change to a key.
 func (c *Core) Loss(isStored func(key string) bool) Loss {
 	d := &c.departure
 	h := cmp.Or(d.leaving, d.ended)

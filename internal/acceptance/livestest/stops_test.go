@@ -157,32 +157,34 @@ func TestStopsAfterACrash(t *testing.T) {
 // The survivor has the last copy of a write that its store has failed to take. These calls do not return the error of the store itself.
 func TestStopsAfterACrashWithABadDisk(t *testing.T) {
 	for name, fault := range inOrder(map[string]func(context.Context) error{
-		"full": func(context.Context) error { return syscall.ENOSPC },
-		"hung": func(ctx context.Context) error {
+		"blocked": func(ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()
 		},
+		"full": func(context.Context) error { return syscall.ENOSPC },
 	}) {
 		for _, call := range []string{"Gossip.Shutdown", "Gossip.Stop", "Gossip.Leave"} {
 			c := stopCalls[slices.IndexFunc(stopCalls, func(c stopCall) bool { return c.name == call })]
-			live(t, fixed, name+", "+call, func(f *fleet) {
-				f.change(bare)
-				var isBad atomic.Bool
-				disk := f.specs[0].disk
-				f.specs[0].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
-					if isBad.Load() {
-						return fault(ctx)
-					}
-					return disk.Put(ctx, key, value)
-				}}
-				f.found()
-				isBad.Store(true)
-				f.pods[0].put(orderKey, "paid", nil)
-				f.RunFor(time.Minute)
-				f.crash(1, 2)
-				f.RunFor(2 * time.Minute)
-				f.wantStop(c, mayBeGone, 0)
-			})
+			for _, pause := range []time.Duration{12 * time.Second, time.Minute} { // after the first, a blocked call is not overdue yet
+				live(t, fixed, fmt.Sprint(name, ", ", call, ", after ", pause), func(f *fleet) {
+					f.change(bare)
+					var isBad atomic.Bool
+					disk := f.specs[0].disk
+					f.specs[0].disk = &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+						if isBad.Load() {
+							return fault(ctx)
+						}
+						return disk.Put(ctx, key, value)
+					}}
+					f.found()
+					isBad.Store(true)
+					f.pods[0].put(orderKey, "paid", nil)
+					f.RunFor(pause)
+					f.crash(1, 2)
+					f.RunFor(pause)
+					f.wantStop(c, mayBeGone, 0)
+				})
+			}
 		}
 	}
 }
