@@ -67,6 +67,7 @@ type bridge struct {
 	healAfter atomic.Pointer[time.Time] // see mayGossipToStranger
 
 	isExposed     atomic.Bool // whether the application has access to the Grapevine node
+	holdsKeys     atomic.Bool // see noteKeys
 	hasCalledJoin atomic.Bool
 	hasLeft       atomic.Bool
 	hasLoggedLoss atomic.Bool // see logLoss
@@ -152,7 +153,9 @@ func (b *bridge) assemble(ctx context.Context, opts *Options) (err error) {
 func (b *bridge) node() *grapevine.Node { return b.current.Load().node }
 
 // needsNode reports whether keys or native members may depend on the node. Otherwise it is only a shortcut for broadcasts.
-func (b *bridge) needsNode() bool { return b.isExposed.Load() || b.roster.census().native > 0 }
+func (b *bridge) needsNode() bool {
+	return b.isExposed.Load() || b.holdsKeys.Load() || b.roster.census().native > 0
+}
 
 // isEnding reports whether the application has called Leave or Shutdown.
 func (b *bridge) isEnding() bool { return b.hasLeft.Load() || b.isStopping.Load() }

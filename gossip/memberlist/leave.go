@@ -3,10 +3,12 @@ package memberlist
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 // stopTimeout limits how long Leave and Shutdown wait for Grapevine's peers.
@@ -24,6 +26,7 @@ func (b *bridge) leave(timeout time.Duration) (err error) {
 		}
 	}()
 	b.port.isLeaving.Store(true)
+	b.noteKeys()
 	begin, limit, headStart := time.Now(), stopTimeout, stopTimeout
 	if timeout > 0 {
 		limit, headStart = min(limit, timeout), min(headStart, timeout/2-b.announcementTime())
@@ -97,6 +100,7 @@ func (b *bridge) stopNode() error {
 		return nil
 	default:
 	}
+	b.noteKeys()
 	limit := stopTimeout
 	if !b.needsNode() { // only the last broadcasts are at stake, and by then they have been repaired
 		limit = min(limit, 2*announceDelay(&b.conf))
@@ -108,6 +112,18 @@ func (b *bridge) stopNode() error {
 	}
 	b.logLoss(node.Stop(ctx)) // memberlist's Shutdown does not fail because peers are unreachable
 	return b.closeNode(node)
+}
+
+// noteKeys records whether the node holds keys of an application when the member ends. They outlast the native member that has
+// written them, so a bridge may have the last copy.
+func (b *bridge) noteKeys() {
+	for key := range b.node().Infos("") {
+		isOfBridge := key == fallbackKey || strings.HasPrefix(key, markPrefix) || strings.HasPrefix(key, syskeys.EventPrefix)
+		if !isOfBridge && !syskeys.IsReserved(key) {
+			b.holdsKeys.Store(true)
+			return
+		}
+	}
 }
 
 // logLoss logs err if it is the first to report that the node's writes may be lost. The bridge cannot return that error, because

@@ -234,6 +234,33 @@ func TestLostWritesAreLogged(t *testing.T) {
 	}
 }
 
+// The bridges still hold the keys of a native member that has gone.
+func TestLostWritesOfFormerNativeMemberAreLogged(t *testing.T) {
+	for _, tt := range []struct {
+		isCutOff bool
+		want     int
+	}{{true, 1}, {false, 0}} {
+		simulate(t, 1, func(s *gossiptest.Sim) {
+			c := formCluster(s, "bbn", nil)
+			if err := c.App(2).node.Put(s.Context(), "order:7", nil, nil); err != nil {
+				s.Fatal(err)
+			}
+			c.Stop(2)
+			c.settle(time.Minute)
+			m := c.App(0)
+			if tt.isCutOff {
+				c.Partition(0)
+			}
+			if err := m.list.Shutdown(); err != nil {
+				s.Errorf("%+v: Shutdown = %v, want nil", tt, err)
+			}
+			if got := strings.Count(m.logged(), "grapevine: the handover has failed: "); got != tt.want {
+				s.Errorf("%+v: the loss is logged %d times, want %d:\n%s", tt, got, tt.want, m.logged())
+			}
+		})
+	}
+}
+
 func TestGauge(t *testing.T) {
 	sink, armonSink := metrics.NewInmemSink(time.Hour, time.Hour), armon.NewInmemSink(time.Hour, time.Hour)
 	install := func(sink metrics.MetricSink, armonSink armon.MetricSink) {
