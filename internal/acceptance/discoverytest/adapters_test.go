@@ -4,33 +4,32 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 func TestDeniedLobbyIsNamed(t *testing.T) {
-	t.Parallel()
-	for _, denied := range []string{"publish", "subscribe"} {
+	for _, denied := range sample(0, "publish", "subscribe") {
 		t.Run(denied, func(t *testing.T) {
 			run(t, func(w *world) {
-				w.locked(func() { w.denies = func(verb, inbox string) bool { return verb == denied && inbox == lobby } })
-				first, firstResult := w.launch(spec{})
-				second, secondResult := w.launch(spec{})
-				time.Sleep(2 * time.Minute)
+				w.quirks.Store(&quirks{denied: denied})
+				first := w.launch(spec{})
+				second := w.launch(spec{})
+				w.RunFor(2 * time.Minute)
 				w.wantText("CheckReady", first.CheckReady(), "cannot listen for other nodes", lobby, errDenied.Error())
 				if strings.Contains(first.CheckReady().Error(), "bootstrap") {
-					w.t.Errorf("CheckReady = %v, want no advice to bootstrap", first.CheckReady())
+					w.Errorf("CheckReady = %v, want no advice to bootstrap", first.CheckReady())
 				}
 				w.wantText("the log", first.log.Records("cannot listen for other nodes on the broker", slog.LevelWarn), errDenied.Error())
 
-				w.locked(func() { w.denies = nil })
+				w.quirks.Store(new(quirks))
 				nodes := []*node{first, second}
 				w.wantWhole(time.Minute, nodes)
-				w.check(errors.Join(first.Bootstrap(), <-firstResult, <-secondResult))
+				w.check(errors.Join(first.Bootstrap(), first.result(), second.result()))
 				w.wantRecovery(nodes)
 			})
 		})
@@ -39,90 +38,84 @@ func TestDeniedLobbyIsNamed(t *testing.T) {
 
 // A broker that allows each process one connection ends the older one, with or without an error. A node can learn that only by trying.
 func TestOneConnection(t *testing.T) {
-	t.Parallel()
-	for _, isSilent := range []bool{false, true} {
+	for _, isSilent := range sample(1, false, true) {
 		t.Run(fmt.Sprint("silent=", isSilent), func(t *testing.T) {
 			runOn(t, func(w *world) {
-				w.locked(func() {
-					w.isSilent = isSilent
-					if !isSilent { // a late and silent end takes longer to notice than the links last
-						w.endDelay = time.Duration(w.seed%4) * 500 * time.Millisecond
-					}
-				})
+				q := &quirks{isSingle: true, isSilent: isSilent}
+				if !isSilent { // a late and silent end takes longer to notice than the links last
+					q.endDelay = pick[time.Duration](w, 0, 500, 1000, 1500) * time.Millisecond
+				}
+				w.quirks.Store(q)
 				nodes := w.form(3, spec{change: func(c *grapevine.Config) { c.Seeds = append(c.Seeds, network+":pod-1") }})
-				time.Sleep(80 * time.Minute)
+				w.idle(80 * time.Minute)
 				for _, n := range nodes {
 					w.wantText("the log", n.log.Records("cannot listen for other nodes on the broker", slog.LevelWarn), "allows only one", "client ID")
-					var connects int
-					w.locked(func() { connects = w.connects[[2]string{n.name, n.name}] })
+					_, connects := n.client.count()
 					// Until a late end, the listeners answer each other, which makes a trial inconclusive.
 					isDisturbed := connects > 2 || n.log.Count("no connection") > 0
-					if isDisturbed && w.endDelay == 0 || connects > 10 || n.log.Count("ping timeout") > 0 {
-						w.t.Errorf("%s has connected %d times, or has lost a link or its broker", n.name, connects)
+					if isDisturbed && q.endDelay == 0 || connects > 10 || n.log.Count("ping timeout") > 0 {
+						w.Errorf("%s has connected %d times, or has lost a link or its broker", n.name, connects)
 					}
 				}
 				w.wantRecovery(nodes)
 
-				w.locked(func() { w.side["alone"] = 1 })
-				n, result := w.launch(spec{name: "alone", timeout: time.Minute})
-				w.wantText("the error", <-result, "no other node answers", "allows only one")
+				n := w.launch(spec{name: "alone", isCutOff: true, timeout: time.Minute})
+				w.wantText("the error", n.result(), "no other node answers", "allows only one")
 				w.wantText("the log", n.log, "cannot listen for other nodes on the broker")
-			}, oneClient)
+			}, gossiptest.FanOut)
 		})
 	}
 }
 
 // Two nodes that have no link find each other without a restart once the broker allows a second connection.
 func TestOneConnectionIsTriedAgain(t *testing.T) {
-	t.Parallel()
+	if testing.Short() {
+		t.Skip("waits for an hour; -short has such a broker in TestOneConnection")
+	}
 	runOn(t, func(w *world) {
+		w.quirks.Store(&quirks{isSingle: true})
 		nodes := w.disturbTrial(func(*node) {})
 		for _, n := range nodes {
 			w.wantText("the log", n.log, "allows only one")
 		}
-		w.locked(func() {
-			w.kind = fanOut
-			clear(w.side)
-		})
+		w.quirks.Store(new(quirks))
+		w.hosts.Heal()
 		w.wantWhole(time.Hour+mergeLimit, nodes)
 		w.wantRecovery(nodes)
-	}, oneClient)
+	}, gossiptest.FanOut)
 }
 
 // An outage during the first attempt to listen must not pass for a broker that allows only one connection.
 func TestOutageDuringTrial(t *testing.T) {
-	t.Parallel()
 	run(t, func(w *world) {
-		first, firstResult := w.launch(spec{})
-		second, secondResult := w.launch(spec{})
+		first := w.launch(spec{})
+		second := w.launch(spec{})
+		delay := w.Rand().N(200 * time.Millisecond)
 		for range 10 {
-			for len(w.listeners()) == 0 {
-				time.Sleep(time.Millisecond)
-			}
-			time.Sleep(time.Duration(w.seed) * 10 * time.Millisecond)
-			w.stopFor(50 * time.Millisecond)
+			w.awaitListener(first, second)
+			w.RunFor(delay)
+			w.stopBrokerFor(50 * time.Millisecond)
 		}
 		nodes := []*node{first, second}
 		w.wantWhole(time.Minute, nodes)
 		if first.log.Count("allows only one")+second.log.Count("allows only one") > 0 {
-			w.t.Error("a node blames its adapter")
+			w.Error("a node blames its adapter")
 		}
-		w.check(errors.Join(first.Bootstrap(), <-firstResult, <-secondResult))
+		w.check(errors.Join(first.Bootstrap(), first.result(), second.result()))
 		w.wantRecovery(nodes)
 	})
 }
 
 // The calls of a node go unanswered if its connection has died without an error, and a new connection then works beside the dead one.
 func TestSilentRestartOfBroker(t *testing.T) {
-	t.Parallel()
 	run(t, func(w *world) {
-		w.locked(func() { w.isSilent = true })
+		w.quirks.Store(&quirks{isSilent: true})
 		nodes := w.form(4, spec{})
-		w.stopFor(0)
-		time.Sleep(time.Minute)
+		w.stopBrokerFor(0)
+		w.RunFor(time.Minute)
 		for _, n := range nodes {
 			if n.log.Count("cannot listen") > 0 {
-				w.t.Errorf("%s blames its adapter", n.name)
+				w.Errorf("%s blames its adapter", n.name)
 			}
 		}
 		w.split(nodes)
@@ -132,17 +125,13 @@ func TestSilentRestartOfBroker(t *testing.T) {
 
 // disturbTrial starts two nodes that cannot reach each other, and calls fault for each just after its first listener has connected.
 func (w *world) disturbTrial(fault func(*node)) (nodes []*node) {
-	w.t.Helper()
+	w.Helper()
 	for i := range 2 {
-		name := fmt.Sprint("lone-", i)
-		w.locked(func() { w.side[name] = i + 1 })
-		n, result := w.launch(spec{name: name, bootstraps: true})
-		for !slices.Contains(w.listeners(), name) {
-			time.Sleep(time.Millisecond)
-		}
+		n := w.launch(spec{name: fmt.Sprint("lone-", i), bootstraps: true, isCutOff: true})
+		w.awaitListener(n)
 		fault(n)
-		w.check(<-result)
-		time.Sleep(time.Minute)
+		w.check(n.result())
+		w.RunFor(time.Minute)
 		nodes = append(nodes, n)
 	}
 	return nodes
@@ -150,60 +139,46 @@ func (w *world) disturbTrial(fault func(*node)) (nodes []*node) {
 
 // Only the usual connection fails, as in a failover to the server that the listener has just reached.
 func TestResetDuringTrial(t *testing.T) {
-	t.Parallel()
 	run(t, func(w *world) {
-		nodes := w.disturbTrial(func(n *node) {
-			w.locked(func() { w.end(func(c *client) bool { return c.inbox == n.name }) })
-		})
+		nodes := w.disturbTrial(func(n *node) { w.broker.Disconnect(n.name) })
 		for _, n := range nodes {
-			w.wantText("the log", n.log.Records("no connection to the broker", slog.LevelWarn), errDown.Error())
+			w.wantText("the log", n.log.Records("no connection to the broker", slog.LevelWarn), notConnected)
 			if n.log.Count("cannot listen") > 0 {
-				w.t.Errorf("%s blames its adapter", n.name)
+				w.Errorf("%s blames its adapter", n.name)
 			}
 		}
-		w.locked(func() { clear(w.side) })
+		w.hosts.Heal()
 		w.wantRecovery(nodes)
 	})
 }
 
 // A listener whose trial has had no result must still be replaced when it loses its subscription.
 func TestStallDuringTrial(t *testing.T) {
-	t.Parallel()
 	run(t, func(w *world) {
-		nodes := w.disturbTrial(func(n *node) { w.pauseFor(3500*time.Millisecond, []*node{n}) })
-		w.locked(func() {
-			w.end(func(c *client) bool { return c.inbox == lobby })
-			clear(w.side)
-		})
+		nodes := w.disturbTrial(func(n *node) { w.pauseFor(3500*time.Millisecond, n) })
+		w.broker.Disconnect(lobby)
+		w.hosts.Heal()
 		w.wantRecovery(nodes)
 	})
 }
 
 // Another listener can take the subscription of the one that is on trial, or its messages.
 func TestResetBesideAnotherListener(t *testing.T) {
-	t.Parallel()
 	run(t, func(w *world) {
 		var nodes []*node
-		var results []<-chan error
 		for range 3 {
-			n, result := w.launch(spec{bootstraps: true})
-			nodes, results = append(nodes, n), append(results, result)
-		}
-		for len(w.listeners()) == 0 {
-			time.Sleep(time.Millisecond)
+			nodes = append(nodes, w.launch(spec{bootstraps: true}))
 		}
 		// The others do not hear this node for a while, so one of them listens too.
-		name := w.listeners()[0]
-		time.Sleep(time.Duration(w.seed) * 5 * time.Millisecond)
-		w.locked(func() {
-			w.isSilent = true
-			w.end(func(c *client) bool { return c.inbox == name })
-		})
-		time.Sleep(time.Minute)
-		for i, n := range nodes {
-			w.check(<-results[i])
+		listener := w.awaitListener(nodes...)
+		w.RunFor(w.Rand().N(100 * time.Millisecond))
+		w.quirks.Store(&quirks{isSilent: true})
+		w.broker.Disconnect(listener.name)
+		w.RunFor(time.Minute)
+		for _, n := range nodes {
+			w.check(n.result())
 			if n.log.Count("allows only one") > 0 {
-				w.t.Errorf("%s blames its adapter", n.name)
+				w.Errorf("%s blames its adapter", n.name)
 			}
 		}
 		w.wantRecovery(nodes)

@@ -1,11 +1,11 @@
 // Package discoverytest tests clusters whose only seed is "*", which means any other node on their message broker. The nodes are real,
-// with keys, and run in virtual time.
+// with keys, and run on the hosts of a simulation.
 //
 // # The models
 //
-// Each case runs on three kinds of broker. One delivers a message to all subscribers of its inbox. A work queue delivers it to one of
-// them, and keeps it while it has no subscriber. The third closes a subscription when another one to the same inbox begins, as MQTT does if
-// the client ID depends on the inbox. A fourth kind, which allows each process only one connection, has cases of its own.
+// The broker is a gossiptest.Broker. The seed chooses whether it delivers a message to all subscribers of its inbox, is a work queue, or
+// lets a new subscriber take over. Some cases add a denied permission, a client that hides errors, or a broker that allows each
+// process only one connection.
 //
 // # The oracle
 //
@@ -15,6 +15,9 @@
 //
 // # Running the tests
 //
-// With -short, go test runs each case with one seed, and by default with two. GRAPEVINE_FULL=1 runs 20 seeds, and measures clusters of
-// up to 100 nodes. A seed fixes the choices of the nodes and the losses, but not those of msgtransport.
+// Each case runs with one seed, or with as many as GOSSIPTEST_RUNS says. With -short, go test runs one row of each table, and shortens
+// the idle periods. GRAPEVINE_FULL=1 also measures the traffic of clusters of up to 100 nodes.
+//
+// The tests do not run in parallel, because the simulator could then not seed crypto/rand, from which msgtransport draws. A seed
+// does not fix the order of the goroutines in msgtransport, so replay a failure with -cpu 1, and more than once if necessary.
 package discoverytest
