@@ -1,6 +1,7 @@
 package bottlenecktest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -19,7 +20,11 @@ const (
 // latency is the one-way delay of an idle network.
 const latency = 500 * time.Microsecond
 
-// A bottleneck delivers parcels between nodes, which it knows by their numbers. It serves one queue at a fixed rate.
+// deviceQueue is the default length in packets of the queue of a network device on Linux.
+const deviceQueue = 1000
+
+// A bottleneck delivers the packets of the model of TCP between hosts, which it knows by their indexes. It serves one queue at a fixed
+// rate. The kit's network cannot replace it, because that has no queue that all hosts share, and its handshakes cost no capacity.
 type bottleneck struct {
 	// mu guards the following fields, and all state of the network that uses the bottleneck.
 	mu        sync.Mutex
@@ -39,9 +44,9 @@ type parcel struct {
 }
 
 // newBottleneck returns a bottleneck without a limit, which works until ctx ends.
-func newBottleneck(ctx context.Context, maxQueue int) *bottleneck {
+func newBottleneck(ctx context.Context) *bottleneck {
 	const room = 1 << 16
-	b := &bottleneck{maxQueue: maxQueue, queue: make(chan parcel, room), bypass: make(chan parcel, room)}
+	b := &bottleneck{maxQueue: deviceQueue, queue: make(chan parcel, room), bypass: make(chan parcel, room)}
 	go b.serve(ctx, b.queue)
 	go b.serve(ctx, b.bypass)
 	return b
@@ -90,22 +95,22 @@ func (b *bottleneck) send(from, to int, cost float64, arrive func()) {
 // delay returns how long a new parcel would wait in the queue. The caller must hold b.mu.
 func (b *bottleneck) delay() time.Duration { return max(0, time.Until(b.freeAt)) }
 
-// rate waits for d, and returns the units per second that have entered the queue meanwhile.
-func (b *bottleneck) rate(d time.Duration) (perSecond float64) {
-	b.locked(func() { b.used = 0 })
-	time.Sleep(d)
-	b.locked(func() { perSecond = b.used / d.Seconds() })
-	return perSecond
+func (b *bottleneck) limit(capacity float64, maxQueue int) {
+	b.locked(func() { b.capacity, b.maxQueue = capacity, cmp.Or(maxQueue, deviceQueue) })
 }
 
-// cut drops the parcels for which isCut is true, and returns when d has passed.
-func (b *bottleneck) cut(d time.Duration, isCut func(from, to int) bool) {
+func (b *bottleneck) load() (used float64, delay time.Duration) {
+	b.locked(func() { used, delay = b.used, b.delay() })
+	return used, delay
+}
+
+func (b *bottleneck) cutAll() (heal func())   { return b.cut(func(_, _ int) bool { return true }) }
+func (b *bottleneck) cutSites() (heal func()) { return b.cut(betweenSites) }
+
+func (b *bottleneck) cut(isCut func(from, to int) bool) (heal func()) {
 	b.locked(func() { b.isCut = isCut })
-	time.Sleep(d)
-	b.locked(func() { b.isCut = nil })
+	return func() { b.cut(nil) }
 }
-
-func everywhere(_, _ int) bool { return true }
 
 // betweenSites is true if two nodes are at different sites. The even nodes are at one site, and the odd ones at the other.
 func betweenSites(from, to int) bool { return from%2 != to%2 }

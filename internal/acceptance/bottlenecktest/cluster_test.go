@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -20,12 +22,18 @@ const (
 	seeds     = 3 // the first nodes are the seeds
 )
 
-type nodeConfig struct {
-	name       string
-	transport  transport.Transport
-	seeds      []string
-	isDialOnly bool
-	ping, dial time.Duration // the timers; 0 means the default
+// A medium carries the traffic of a cluster through a bottleneck.
+type medium interface {
+	listen(context.Context, *gossiptest.Host, transport.Addr, streamtransport.Options) (transport.Transport, error)
+
+	// limit sets the capacity per second, where 0 means no limit, and the length of the queue, where 0 means the usual one.
+	limit(capacity float64, maxQueue int)
+
+	// load returns the units that have entered the queue so far, and how long a further one would wait.
+	load() (used float64, delay time.Duration)
+
+	cutAll() (heal func())
+	cutSites() (heal func()) // see betweenSites
 }
 
 // A layout describes a cluster and its bottleneck.
@@ -71,102 +79,148 @@ func (l layout) seedList() (list []string) {
 // A cluster is a running layout.
 type cluster struct {
 	layout
-	t       *testing.T
-	net     *bottleneck
-	listen  func(context.Context, transport.Addr, streamtransport.Options) (transport.Transport, error)
-	members []*node
+	*gossiptest.Sim
+	hosts   *gossiptest.Cluster[*node]
+	net     medium
 	written int     // the number of entries that the test has put
 	idle    float64 // the traffic before the fault, in units per second
 
 	ping, dial time.Duration // the timers of the nodes that start from now on; 0 means the default
 }
 
-// play starts a cluster without a limit, waits until it is idle, sets the limit, and calls f.
-func (l layout) play(t *testing.T, f func(*cluster)) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithCancel(context.Background())
-		defer time.Sleep(time.Minute) // lets the goroutines of the network end
-		defer cancel()
-
-		c := &cluster{layout: l, t: t, members: make([]*node, l.nodes)}
+// play starts a cluster without a limit, waits until it is idle, sets the limit, and calls f. It does so for each seed.
+func (l layout) play(t *testing.T, runs int, f func(*cluster)) {
+	t.Helper()
+	gossiptest.RunSeeds(t, runs, func(s *gossiptest.Sim) {
+		s.SkipCheck() // the simulator does not order the goroutines of the transports
+		s.MaxSteps(l.nodes * 1_000_000)
+		c := &cluster{layout: l, Sim: s}
 		if l.unit == messages {
-			b := newBroker(ctx)
-			c.net, c.listen = b.bottleneck, b.listen
+			c.net = newBroker(c)
 		} else {
-			n := newInternet(ctx, l.unit)
-			c.net, c.listen = n.bottleneck, n.listen
+			n := newInternet(s.Context(), l.unit)
+			if l.hasSites {
+				n.locked(func() { n.isLimited = betweenSites })
+			}
+			c.net = n
 		}
-		if l.hasSites {
-			c.net.locked(func() { c.net.isLimited = betweenSites })
-		}
-		defer func() {
-			c.net.locked(func() { c.net.capacity, c.net.isCut = 0, everywhere })
-			c.stop(0, c.nodes)
-		}()
-		c.start(0, c.nodes)
-		time.Sleep(time.Minute)
-		c.idle = c.net.rate(20 * time.Second)
-		c.net.locked(func() { c.net.capacity = l.capacity })
+		c.hosts = gossiptest.NewCluster(s, l.nodes, func(h *gossiptest.Host) *node { return &node{c: c, host: h, started: make(chan error, 1)} })
+		s.Cleanup(func() { // saves the traffic of their departures
+			for i := range l.nodes {
+				c.hosts.Crash(i)
+			}
+		})
+		c.awaitStarts()
+		c.RunFor(time.Minute)
+		c.idle = c.rate(20 * time.Second)
+		c.net.limit(l.capacity, 0)
 		f(c)
 	})
 }
 
-// each calls f concurrently for the nodes from first up to, but not including, end.
-func (c *cluster) each(first, end int, f func(i int) error) {
-	errs := make([]error, c.nodes)
+// A node is the application of a host. It calls grapevine.Start in its Run method, so that all nodes start together.
+type node struct {
+	*grapevine.Node
+	c       *cluster
+	host    *gossiptest.Host
+	started chan error // receives the result of Start
+}
+
+func (n *node) Run(ctx context.Context) error {
+	err := n.start(ctx)
+	n.started <- err
+	if err != nil {
+		return err
+	}
+	return n.Node.Run(ctx)
+}
+
+func (n *node) start(ctx context.Context) error {
+	c, h := n.c, n.host
+	keys, err := transport.NewKeyring([]byte("0123456789abcdef0123456789abcdef"))
+	if err != nil {
+		return err
+	}
+	name := nameOf(h.Index())
+	tr, err := c.net.listen(ctx, h, transport.MakeAddr(network, name), streamtransport.Options{TLS: keys.TLS()})
+	if err != nil {
+		return err
+	}
+	n.Node, err = grapevine.Start(ctx, grapevine.Config{
+		Cluster:   "narrow",
+		Name:      name,
+		Transport: tr,
+		Clock:     h.Clock(), // Config.Host would replace the seeds and the timers too
+		Seeds:     c.seedList(),
+		DialOnly:  c.dialOnly && h.Index() >= seeds,
+		Logger:    slog.New(slog.DiscardHandler),
+		Setup:     (*grapevine.Node).Bootstrap, // no list of seeds shows when a cluster with the seed "*" is complete
+		Configure: func(cfg *gossip.Config) {
+			cfg.Seed, cfg.Timers.Ping, cfg.Timers.Dial = h.Rand().Uint64(), c.ping, c.dial
+		},
+	})
+	return err
+}
+
+// entries returns the number of entries that any node has put.
+func (n *node) entries() (count int) {
+	for range n.Infos(keyPrefix) {
+		count++
+	}
+	return count
+}
+
+func (c *cluster) awaitStarts() {
+	for i := range c.nodes {
+		if err := <-c.hosts.App(i).started; err != nil {
+			c.Fatal(err)
+		}
+	}
+}
+
+// restart stops all nodes together, and then starts them together.
+func (c *cluster) restart() {
 	var wg sync.WaitGroup
-	for i := first; i < end; i++ {
-		wg.Go(func() { errs[i] = f(i) })
+	for i := range c.nodes {
+		wg.Go(func() {
+			if err := c.hosts.Stop(i); err != nil && !errors.Is(err, gossip.ErrTooFewPeers) { // in a storm, no peer may confirm the writes
+				c.Error(err)
+			}
+		})
 	}
 	wg.Wait()
-	if err := errors.Join(errs...); err != nil {
-		c.t.Fatal(err)
+	for i := range c.nodes {
+		c.hosts.Start(i)
 	}
+	c.awaitStarts()
 }
 
-// start starts the nodes from first up to, but not including, end.
-func (c *cluster) start(first, end int) {
-	c.each(first, end, func(i int) error {
-		keys, err := transport.NewKeyring([]byte("0123456789abcdef0123456789abcdef"))
-		if err != nil {
-			return err
-		}
-		cfg := nodeConfig{name: nameOf(i), seeds: c.seedList(), isDialOnly: c.dialOnly && i >= seeds, ping: c.ping, dial: c.dial}
-		cfg.transport, err = c.listen(c.t.Context(), transport.MakeAddr(network, cfg.name), streamtransport.Options{TLS: keys.TLS()})
-		if err != nil {
-			return err
-		}
-		c.members[i], err = startNode(c.t.Context(), cfg)
-		return err
-	})
+// cutFor calls cut, which is a method of the medium, and heals the network after d.
+func (c *cluster) cutFor(d time.Duration, cut func() (heal func())) {
+	heal := cut()
+	c.RunFor(d)
+	heal()
 }
 
-// stop closes the nodes from first up to, but not including, end.
-func (c *cluster) stop(first, end int) {
-	c.each(first, end, func(i int) error {
-		if c.members[i] == nil {
-			return nil
-		}
-		if err := c.members[i].Close(); !errors.Is(err, gossip.ErrTooFewPeers) { // in a storm, no peer may confirm the writes
-			return err
-		}
-		return nil
-	})
+// rate waits for d, and returns the units per second that have entered the queue meanwhile.
+func (c *cluster) rate(d time.Duration) float64 {
+	before, _ := c.net.load()
+	c.RunFor(d)
+	after, _ := c.net.load()
+	return (after - before) / d.Seconds()
 }
 
 // put writes a new entry on node i.
 func (c *cluster) put(i int, value []byte) {
 	c.written++
-	if err := c.members[i].put(fmt.Sprint(c.written), value); err != nil {
-		c.t.Fatal(err)
+	if err := c.hosts.App(i).Put(c.Context(), fmt.Sprint(keyPrefix, c.written), value, nil); err != nil {
+		c.Fatal(err)
 	}
 }
 
 // trouble returns an error unless all nodes agree and the queue is short.
 func (c *cluster) trouble() error {
-	var delay time.Duration
-	c.net.locked(func() { delay = c.net.delay() })
-	if delay >= 500*time.Millisecond {
+	if _, delay := c.net.load(); delay >= 500*time.Millisecond {
 		return fmt.Errorf("the queue is %v long", delay.Round(time.Millisecond))
 	}
 	return c.disagreement()
@@ -174,8 +228,9 @@ func (c *cluster) trouble() error {
 
 // disagreement returns an error unless every node has all members and all entries.
 func (c *cluster) disagreement() error {
-	for i, n := range c.members {
-		if got := n.members(); got != c.nodes {
+	for i := range c.nodes {
+		n := c.hosts.App(i)
+		if got := len(n.Members()); got != c.nodes {
 			return fmt.Errorf("%s has %d of %d members", nameOf(i), got, c.nodes)
 		}
 		if got := n.entries(); got != c.written {
@@ -199,14 +254,14 @@ func (c *cluster) recovery(limit time.Duration) (took time.Duration, err error) 
 			}
 			took = now + step
 		}
-		time.Sleep(step)
+		c.RunFor(step)
 	}
 	// The links differ from those before the fault, and more of them may cross between the sites.
 	const factor = 3
-	rate := c.net.rate(20 * time.Second)
+	rate := c.rate(20 * time.Second)
 	for i := 0; i < 2 && rate > factor*c.idle; i++ {
 		// A node may still replace a link at this time. The links are then not quiet for ten ping intervals (rule Q1).
-		rate = c.net.rate(20 * time.Second)
+		rate = c.rate(20 * time.Second)
 	}
 	if rate > factor*c.idle {
 		return took, fmt.Errorf("100 s after the recovery, the traffic is %.0f %s/s, and was %.0f before", rate, c.unit, c.idle)

@@ -1,9 +1,9 @@
 // Package bottlenecktest tests that a cluster recovers when all of its traffic passes one narrow link or broker. The nodes
-// are real, with keys, and run in virtual time.
+// are real, with keys, and run on the hosts of a simulation.
 //
 // # The models
 //
-// A bottleneck is one queue that is served at a fixed rate. Its capacity is in messages for a broker under msgtransport, and
+// A bottleneck is one queue that is served at a fixed rate. Its capacity is in messages for a gossiptest.Broker, and
 // in packets or bytes for a model of TCP under streamtransport. That model has retransmissions, a congestion window and
 // delayed acknowledgments, because a storm consists largely of handshakes and of packets that are sent again.
 //
@@ -14,8 +14,9 @@
 //
 // # Running the tests
 //
-// With -short, go test runs each case of ten nodes once. By default it adds those of up to 30 nodes, and GRAPEVINE_FULL=1 runs
-// every case ten times, or three times with 100 nodes. This command measures the lowest capacity at which a cluster recovers:
+// By default, go test runs the first two cases of each table, with one seed or with as many as GOSSIPTEST_RUNS says. With -short it runs the
+// first, mostly with half the nodes, and with GRAPEVINE_FULL=1 all of them. This command measures the lowest capacity at which a cluster
+// recovers:
 //
 //	go test ./internal/acceptance/bottlenecktest -v -run=TestLowestCapacity -lowest
 package bottlenecktest

@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -24,13 +25,13 @@ type packet struct {
 	rst      bool
 }
 
-// newInternet returns a network whose queue holds 1,000 packets, which is the default for a network device on Linux.
+// newInternet returns a network without a limit, which works until ctx ends.
 func newInternet(ctx context.Context, u unit) *internet {
-	return &internet{newBottleneck(ctx, 1000), u, make(map[int]*host)}
+	return &internet{newBottleneck(ctx), u, make(map[int]*host)}
 }
 
-func (n *internet) listen(_ context.Context, addr transport.Addr, opts streamtransport.Options) (transport.Transport, error) {
-	h := &host{internet: n, number: numberOf(addr.String()), accepted: make(chan net.Conn, 4096), done: make(chan struct{})}
+func (n *internet) listen(_ context.Context, on *gossiptest.Host, addr transport.Addr, opts streamtransport.Options) (transport.Transport, error) {
+	h := &host{internet: n, number: on.Index(), accepted: make(chan net.Conn, 4096), done: make(chan struct{})}
 	n.locked(func() { n.hosts[h.number] = h })
 	opts.Listener, opts.Dialer, opts.Advertise = h, h.dial, addr
 	return streamtransport.Listen("", &opts)

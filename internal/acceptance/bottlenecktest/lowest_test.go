@@ -22,7 +22,6 @@ func TestLowestCapacity(t *testing.T) {
 		{nodes: 30, capacity: 20_000, unit: kilobits},
 	} {
 		t.Run(fmt.Sprintf("%d_nodes_%s", l.nodes, l.unit), func(t *testing.T) {
-			t.Parallel()
 			var enough, idle float64
 			for ; l.alwaysRecovers(t, &idle); l.capacity *= 0.8 {
 				enough = l.capacity
@@ -38,12 +37,12 @@ func TestLowestCapacity(t *testing.T) {
 // alwaysRecovers reports whether five clusters recover from an outage. It stores the idle traffic of the last one in *idle.
 func (l layout) alwaysRecovers(t *testing.T, idle *float64) bool {
 	var err error
-	for run := 0; run < 5 && err == nil; run++ {
-		l.play(t, func(c *cluster) {
+	l.play(t, 5, func(c *cluster) {
+		if err == nil {
 			outage(c)
 			_, err = c.recovery(2 * time.Minute)
 			*idle = c.idle
-		})
-	}
+		}
+	})
 	return err == nil
 }

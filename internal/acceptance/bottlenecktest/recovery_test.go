@@ -9,49 +9,48 @@ import (
 
 // recovers checks that each cluster recovers from a fault within the limit. The fault has ended when the function returns.
 func recovers(t *testing.T, limit time.Duration, fault func(*cluster), layouts ...layout) {
-	t.Parallel()
-	for _, l := range layouts {
-		if l.runs() == 0 {
-			continue
-		}
+	for _, l := range sampleLayouts(t, layouts...) {
 		t.Run(l.String(), func(t *testing.T) {
-			t.Parallel()
-			var all []time.Duration
-			for range l.runs() {
-				l.play(t, func(c *cluster) {
-					fault(c)
-					took, err := c.recovery(limit)
-					if err != nil {
-						c.t.Errorf("the cluster has not recovered within %v: %v", limit, err)
-					}
-					all = append(all, took)
-				})
-			}
-			t.Logf("recovered after %v", all)
+			l.play(t, 1, func(c *cluster) {
+				fault(c)
+				took, err := c.recovery(limit)
+				if err != nil {
+					c.Fatalf("the cluster has not recovered within %v: %v", limit, err)
+				}
+				c.Logf("recovered after %v", took)
+			})
 		})
 	}
 }
 
-// runs returns how often a case is repeated in this run of the tests.
-func (l layout) runs() int {
-	isFull := os.Getenv("GRAPEVINE_FULL") == "1"
+// sample returns the first row of a table under -short, all rows with GRAPEVINE_FULL=1, and otherwise the first two.
+func sample[T any](rows ...T) []T {
 	switch {
-	case isFull && l.nodes >= 100:
-		return 3
-	case isFull:
-		return 10
-	case l.nodes > 30, l.nodes > 10 && testing.Short():
-		return 0
+	case os.Getenv("GRAPEVINE_FULL") == "1":
+		return rows
+	case testing.Short():
+		return rows[:1]
 	}
-	return 1
+	return rows[:2]
 }
 
-func outage(c *cluster) { c.net.cut(20*time.Second, everywhere) }
+// sampleLayouts is like sample. Under -short, it also halves the clusters, which then run the same code but have no storms. Only TestOutage
+// keeps its size, so that the short tests notice one.
+func sampleLayouts(t *testing.T, layouts ...layout) []layout {
+	layouts = sample(layouts...)
+	if testing.Short() && t.Name() != "TestOutage" {
+		layouts[0].nodes /= 2
+	}
+	return layouts
+}
+
+func outage(c *cluster) { c.cutFor(20*time.Second, c.net.cutAll) }
 
 // Without rule O19, the dials of the nodes keep the queue full for good in most of these cases.
 func TestOutage(t *testing.T) {
 	recovers(t, 30*time.Second, outage,
 		layout{nodes: 10, capacity: 200, unit: messages},
+		layout{nodes: 10, capacity: 500, unit: kilobits},
 		layout{nodes: 20, capacity: 600, unit: messages},
 		layout{nodes: 50, capacity: 3000, unit: messages},
 		layout{nodes: 10, capacity: 200, unit: messages, anySeed: true},
@@ -59,7 +58,6 @@ func TestOutage(t *testing.T) {
 		layout{nodes: 50, capacity: 3000, unit: messages, anySeed: true},
 		layout{nodes: 10, capacity: 300, unit: packets},
 		layout{nodes: 30, capacity: 1500, unit: packets},
-		layout{nodes: 10, capacity: 500, unit: kilobits},
 		layout{nodes: 30, capacity: 2600, unit: kilobits},
 		layout{nodes: 100, capacity: 20_000, unit: kilobits},
 	)
@@ -76,10 +74,9 @@ func TestOutageWithManySeeds(t *testing.T) {
 
 // An outage of a few seconds ends before the dials time out, or even before the links do. After a minute, the nodes suspect all members.
 func TestOutagesOfOtherLengths(t *testing.T) {
-	t.Parallel()
-	for _, d := range []time.Duration{4 * time.Second, 7 * time.Second, 65 * time.Second} {
+	for _, d := range sample(7*time.Second, 65*time.Second, 4*time.Second) {
 		t.Run(d.String(), func(t *testing.T) {
-			recovers(t, time.Minute, func(c *cluster) { c.net.cut(d, everywhere) },
+			recovers(t, time.Minute, func(c *cluster) { c.cutFor(d, c.net.cutAll) },
 				layout{nodes: 10, capacity: 200, unit: messages, anySeed: true},
 				layout{nodes: 10, capacity: 600, unit: kilobits},
 				layout{nodes: 30, capacity: 3000, unit: kilobits},
@@ -91,38 +88,33 @@ func TestOutagesOfOtherLengths(t *testing.T) {
 // Other traffic leaves the cluster a fiftieth of the link for a while, and the queue is short meanwhile.
 func TestCongestionByOtherTraffic(t *testing.T) {
 	congest := func(c *cluster) {
-		room := c.net.maxQueue
-		c.net.locked(func() { c.net.capacity, c.net.maxQueue = c.capacity/50, 50 })
-		time.Sleep(30 * time.Second)
-		c.net.locked(func() { c.net.capacity, c.net.maxQueue = c.capacity, room })
+		c.net.limit(c.capacity/50, 50)
+		c.RunFor(30 * time.Second)
+		c.net.limit(c.capacity, 0)
 	}
 	recovers(t, time.Minute, congest,
-		layout{nodes: 10, capacity: 250, unit: messages},
 		layout{nodes: 10, capacity: 250, unit: messages, anySeed: true},
 		layout{nodes: 10, capacity: 600, unit: kilobits},
+		layout{nodes: 10, capacity: 250, unit: messages},
 	)
 }
 
 // No node is cut off, because each keeps the links within its site. The limit on dials to suspected members (rule O11) applies.
 func TestPartitionBetweenSites(t *testing.T) {
-	recovers(t, 30*time.Second, func(c *cluster) { c.net.cut(20*time.Second, betweenSites) },
-		layout{nodes: 10, capacity: 150, unit: messages, hasSites: true},
+	recovers(t, 30*time.Second, func(c *cluster) { c.cutFor(20*time.Second, c.net.cutSites) },
 		layout{nodes: 10, capacity: 150, unit: messages, hasSites: true, anySeed: true},
 		layout{nodes: 10, capacity: 150, unit: packets, hasSites: true},
+		layout{nodes: 10, capacity: 150, unit: messages, hasSites: true},
 		layout{nodes: 10, capacity: 400, unit: kilobits, hasSites: true},
 		layout{nodes: 30, capacity: 1000, unit: kilobits, hasSites: true},
 	)
 }
 
 func TestRestartOfAllNodes(t *testing.T) {
-	restart := func(c *cluster) {
-		c.stop(0, c.nodes)
-		c.start(0, c.nodes)
-	}
-	recovers(t, 30*time.Second, restart,
-		layout{nodes: 10, capacity: 200, unit: messages},
-		layout{nodes: 10, capacity: 200, unit: messages, anySeed: true},
+	recovers(t, 30*time.Second, (*cluster).restart,
 		layout{nodes: 10, capacity: 300, unit: packets},
+		layout{nodes: 10, capacity: 200, unit: messages, anySeed: true},
+		layout{nodes: 10, capacity: 200, unit: messages},
 		layout{nodes: 10, capacity: 500, unit: kilobits},
 		layout{nodes: 30, capacity: 2600, unit: kilobits},
 	)
@@ -139,41 +131,39 @@ func TestBurst(t *testing.T) {
 	}
 	recovers(t, 2*time.Minute, burst,
 		layout{nodes: 10, capacity: 400, unit: messages},
+		layout{nodes: 10, capacity: 4000, unit: kilobits},
 		layout{nodes: 10, capacity: 400, unit: messages, anySeed: true},
 		layout{nodes: 10, capacity: 800, unit: packets},
-		layout{nodes: 10, capacity: 4000, unit: kilobits},
 	)
 }
 
 // Rule O19 applies only to the three hubs.
 func TestOutageWithDialOnlyNodes(t *testing.T) {
 	recovers(t, 30*time.Second, outage,
-		layout{nodes: 10, capacity: 200, unit: messages, dialOnly: true},
 		layout{nodes: 10, capacity: 200, unit: messages, dialOnly: true, anySeed: true},
-		layout{nodes: 10, capacity: 300, unit: packets, dialOnly: true},
 		layout{nodes: 10, capacity: 500, unit: kilobits, dialOnly: true},
+		layout{nodes: 10, capacity: 200, unit: messages, dialOnly: true},
+		layout{nodes: 10, capacity: 300, unit: packets, dialOnly: true},
 		layout{nodes: 30, capacity: 2600, unit: kilobits, dialOnly: true},
 	)
 }
 
 // These capacities are too low for a recovery with the default timers. The test follows the advice in docs/reference/failures.md.
 func TestLongerTimersEndStorm(t *testing.T) {
-	t.Parallel()
 	wantCalm := func(c *cluster, after string) {
 		c.put(0, nil)
-		time.Sleep(4 * time.Minute)
-		if rate, err := c.net.rate(time.Minute), c.disagreement(); err != nil || rate > c.capacity/2 {
-			c.t.Errorf("five minutes after %s, the traffic is %.0f %s/s, and the error is %v", after, rate, c.unit, err)
+		c.RunFor(4 * time.Minute)
+		if rate, err := c.rate(time.Minute), c.disagreement(); err != nil || rate > c.capacity/2 {
+			c.Errorf("five minutes after %s, the traffic is %.0f %s/s, and the error is %v", after, rate, c.unit, err)
 		}
 	}
-	for _, l := range []layout{{nodes: 10, capacity: 110, unit: messages}, {nodes: 10, capacity: 250, unit: kilobits}} {
+	for _, l := range sampleLayouts(t, layout{nodes: 10, capacity: 110, unit: messages}, layout{nodes: 10, capacity: 250, unit: kilobits}) {
 		t.Run(l.String(), func(t *testing.T) {
-			l.play(t, func(c *cluster) {
+			l.play(t, 1, func(c *cluster) {
 				outage(c)
-				time.Sleep(30 * time.Second)
-				c.stop(0, c.nodes)
+				c.RunFor(30 * time.Second)
 				c.ping, c.dial = 5*time.Second, time.Minute
-				c.start(0, c.nodes)
+				c.restart()
 				wantCalm(c, "the restart")
 				outage(c)
 				wantCalm(c, "another outage")
