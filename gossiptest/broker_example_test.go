@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -52,10 +51,7 @@ func TestBrokerOutage(t *testing.T) {
 			if err != nil {
 				s.Fatal(err)
 			}
-			n, err := grapevine.Start(s.Context(), grapevine.Config{
-				Cluster: "shop", Name: h.String(), Transport: tr, Clock: h.Clock(), Seeds: []string{"broker:n0"},
-				Logger: slog.New(slog.DiscardHandler),
-			})
+			n, err := grapevine.Start(s.Context(), grapevine.Config{Host: h, Cluster: "shop", Name: h.String(), Transport: tr})
 			if err != nil {
 				s.Fatal(err)
 			}
@@ -66,12 +62,14 @@ func TestBrokerOutage(t *testing.T) {
 		if err := c.App(1).AddInfo("price", []byte("12"), 0); err != nil {
 			s.Fatal(err)
 		}
+		c.Crash(2)
 		s.RunFor(15 * time.Second)
 		if _, err := c.App(0).GetInfo("price"); err == nil {
 			s.Error("the entry has arrived without the broker")
 		}
 		broker.Start()
-		s.Eventually(30*time.Second, "the entry arrives", func() error {
+		c.Start(2)
+		s.Eventually(30*time.Second, "the entry reaches the restarted node", func() error {
 			_, err := c.App(2).GetInfo("price")
 			return err
 		})
