@@ -6,33 +6,21 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// A oneLink is a transport that dials and accepts the same link.
-type oneLink struct {
-	transport.Transport
-	link transport.Link
-}
-
-func (t oneLink) Accept() (transport.Link, error) { return t.link, nil }
-
-func (t oneLink) Dial(context.Context, transport.Addr) (transport.Link, error) { return t.link, nil }
-
-// A closeCounter is a link that counts the calls of Close.
-type closeCounter struct {
-	transport.Link
-	closes int
-}
-
-func (l *closeCounter) Close() error {
-	l.closes++
-	return nil
+// oneLink returns a transport that dials and accepts the same link.
+func oneLink(link transport.Link) transport.Transport {
+	return &gossipfake.Transport{
+		AcceptFunc: func() (transport.Link, error) { return link, nil },
+		DialFunc:   func(context.Context, transport.Addr) (transport.Link, error) { return link, nil },
+	}
 }
 
 func TestWrapNamesMissingLink(t *testing.T) {
-	for _, missing := range []transport.Link{nil, (*closeCounter)(nil)} {
-		wrapped := transport.Wrap(oneLink{link: missing}, func(l transport.Link) transport.Link { return l })
+	for _, missing := range []transport.Link{nil, (*gossipfake.Link)(nil)} {
+		wrapped := transport.Wrap(oneLink(missing), func(l transport.Link) transport.Link { return l })
 		_, dialErr := wrapped.Dial(t.Context(), transport.Addr{})
 		_, acceptErr := wrapped.Accept()
 		for method, err := range map[string]error{"Dial": dialErr, "Accept": acceptErr} {
@@ -51,18 +39,22 @@ func TestWrapNamesMistakeOfFunction(t *testing.T) {
 		rule string
 	}{
 		{name: "nil", wrap: func(transport.Link) transport.Link { return nil }, rule: "must not return nil"},
-		{name: "nil pointer", wrap: func(transport.Link) transport.Link { return (*closeCounter)(nil) }, rule: "must not return nil"},
+		{name: "nil pointer", wrap: func(transport.Link) transport.Link { return (*gossipfake.Link)(nil) }, rule: "must not return nil"},
 		{name: "panic", wrap: func(transport.Link) transport.Link { panic("bug") }, rule: "must not panic: bug"},
 		{name: "Goexit", wrap: func(l transport.Link) transport.Link { runtime.Goexit(); return l }, rule: "must not call runtime.Goexit"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			inner := new(closeCounter)
-			_, err := transport.Wrap(oneLink{link: inner}, tt.wrap).Accept()
+			closes := 0
+			inner := &gossipfake.Link{CloseFunc: func() error {
+				closes++
+				return nil
+			}}
+			_, err := transport.Wrap(oneLink(inner), tt.wrap).Accept()
 			if want := "the function passed to transport.Wrap " + tt.rule; err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("Accept = %v, want %q", err, want)
 			}
-			if inner.closes != 1 {
-				t.Errorf("the inner link was closed %d times, want 1", inner.closes)
+			if closes != 1 {
+				t.Errorf("the inner link was closed %d times, want 1", closes)
 			}
 		})
 	}

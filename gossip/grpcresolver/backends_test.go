@@ -79,6 +79,9 @@ func TestOnlyBackend(t *testing.T) {
 			"permanent":                     nil,
 		} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
+				if testing.Short() && (opts == nil || opts.TTL == 0) {
+					t.Skip("-short runs only the hardest kind of entry")
+				}
 				synctest.Test(t, func(t *testing.T) {
 					s := scene{t, gossiptest.NewNetwork(nil, nil), new(listConn)}
 					client, key := start(s, "client"), gossip.NewKey("api", gossip.JSON[string](), opts)

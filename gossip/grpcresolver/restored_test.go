@@ -17,6 +17,7 @@ func restartedClient(s *gossiptest.Sim, client int) service {
 	c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *gossip.Gossip {
 		cfg := h.Config()
 		cfg.Store, cfg.KeepInfos = h.Store(), []string{"api:"}
+		cfg.Interval = 0 // the default makes the idle minutes cheaper
 		g, err := gossip.New(cfg)
 		if err == nil && h.Index() != client {
 			addr := fmt.Sprintf("%d.%d", h.Index(), h.Run())
@@ -49,6 +50,9 @@ func TestRestoredBackendsWhileCutOff(t *testing.T) {
 func TestRepublishedBackends(t *testing.T) {
 	for client, backends := range map[int][]int{0: {1, 2}, 2: {0, 1}} {
 		t.Run(fmt.Sprint("client ", client), func(t *testing.T) {
+			if testing.Short() && client == 0 {
+				t.Skip("simulates minutes of cluster time")
+			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				v := restartedClient(s, client)
 				v.Heal()

@@ -26,6 +26,9 @@ import (
 
 // TestContract runs the conformance suite on each kind of Transport.
 func TestContract(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short runs the suite only in TestContractInBubble")
+	}
 	certs := testca.New(t)
 	overTLS := func(t *testing.T, i int) transport.Transport {
 		return listen(t, secured(t, certs, fmt.Sprint("node-", i)))
@@ -49,12 +52,9 @@ func TestContract(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if testing.Short() && i > 0 {
-				t.Skip("-short runs the suite over plain TCP only")
-			}
 			links := 1000
 			// Scale does not depend on the kind of Transport, so only the first kind is tested with many links.
-			if i > 0 || testing.Short() {
+			if i > 0 {
 				links = 100
 			}
 			soak := time.Duration(-1)

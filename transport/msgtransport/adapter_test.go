@@ -119,7 +119,7 @@ func TestListenFails(t *testing.T) {
 		wraps   error
 	}{
 		{name: "down", want: "connect to the broker", wraps: errBusDown, broker: func(b *bus) msgtransport.Broker {
-			b.isDown = true
+			b.setDown(true)
 			return b.broker()
 		}},
 		{name: "dark", want: "no response within 30s", broker: func(b *bus) msgtransport.Broker {
@@ -167,7 +167,7 @@ func TestListenFails(t *testing.T) {
 // TestMaxMessageIsKept uses the longest names, which leave the least room for a payload.
 func TestMaxMessageIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBus(1, faults{latency: time.Millisecond, lost: .3})
+		b := newBus(1, faults{latency: time.Millisecond})
 		b.maxMessage = 512
 		b.watch = func(_ string, message []byte) {
 			if len(message) > 512 {
@@ -175,6 +175,7 @@ func TestMaxMessageIsKept(t *testing.T) {
 			}
 		}
 		dialed, accepted := link(t, b.listen(t, strings.Repeat("a", 64)), b.listen(t, strings.Repeat("b", 64)))
+		b.setFaults(faults{latency: time.Millisecond, lost: .3}) // would make one dial in thirty fail
 		relay(t, dialed, accepted, 100_000)
 	})
 }

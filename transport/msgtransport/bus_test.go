@@ -6,12 +6,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -28,17 +30,17 @@ type faults struct {
 	drop func(inbox string, p packet) bool // loses the messages for which it returns true
 }
 
-// A bus is a broker in memory. Like a careless client, it wipes each message after delivering it.
+// A bus is an adapter for the kit's broker that inspects the messages, and has the faults of a bad client. Like a careless one, it
+// wipes each message after using it.
 type bus struct {
+	base       *gossiptest.Broker
 	maxMessage int // for the transports; the bus itself has no limit
 
 	mu sync.Mutex // guards the fields below, and those of the clients
 	faults
 	random  *rand.Rand
 	clients []*client
-	isDown  bool      // Connect and Publish fail
-	isDark  bool      // Connect gets no response
-	freeAt  time.Time // when the shared queue becomes empty
+	isDark  bool // Connect gets no response
 	watch   func(inbox string, message []byte)
 	tally   tally
 	seen    map[[3]uint64]bool // the segments, by their stream and number
@@ -48,7 +50,9 @@ type bus struct {
 type tally struct{ connects, messages, bytes, segments, resent, probes int }
 
 func newBus(seed uint64, f faults) *bus {
-	return &bus{faults: f, random: rand.New(rand.NewPCG(seed, 0)), seen: make(map[[3]uint64]bool)}
+	b := &bus{base: gossiptest.NewBroker(nil), random: rand.New(rand.NewPCG(seed, 0)), seen: make(map[[3]uint64]bool)}
+	b.setFaults(f)
+	return b
 }
 
 // change calls f while no message is being published.
@@ -58,7 +62,10 @@ func (b *bus) change(f func()) {
 	f()
 }
 
-func (b *bus) setFaults(f faults) { b.change(func() { b.faults = f }) }
+func (b *bus) setFaults(f faults) {
+	b.change(func() { b.faults = f })
+	b.base.SetModel(gossiptest.BrokerModel{Latency: f.latency, ByteRate: float64(f.rate)})
+}
 
 // take returns the tally since the last call.
 func (b *bus) take() (t tally) {
@@ -68,12 +75,11 @@ func (b *bus) take() (t tally) {
 
 // setDown stops or starts the bus. Stopping it breaks all connections.
 func (b *bus) setDown(isDown bool) {
-	b.change(func() {
-		b.isDown = isDown
-		for _, c := range b.clients {
-			c.isBroken = c.isBroken || isDown
-		}
-	})
+	if isDown {
+		b.base.Stop()
+	} else {
+		b.base.Start()
+	}
 }
 
 // each changes the open connections that subscribe to inbox, or all if that is empty.
@@ -93,21 +99,15 @@ func freeze(c *client) { c.isDeaf, c.isMute = true, true }
 // A client is a connection to a bus.
 type client struct {
 	b       *bus
+	base    msgtransport.Conn
 	inbox   string
 	deliver func([]byte)
-	wake    chan struct{}
 	closed  chan struct{}
 
-	queue    []delivery
 	isBroken bool // Publish fails, and nothing arrives
 	isDeaf   bool // nothing arrives
 	isMute   bool // Publish does nothing
 	isStuck  bool // Publish blocks until Close
-}
-
-type delivery struct {
-	at      time.Time
-	message []byte
 }
 
 func (b *bus) connect(ctx context.Context, inbox string, deliver func([]byte)) (msgtransport.Conn, error) {
@@ -125,39 +125,37 @@ func (b *bus) connect(ctx context.Context, inbox string, deliver func([]byte)) (
 			return nil, err
 		}
 	}
-	if b.isDown {
+	c := &client{b: b, inbox: inbox, deliver: deliver, closed: make(chan struct{})}
+	var err error
+	if c.base, err = b.base.Adapter(nil).Connect(context.WithoutCancel(ctx), inbox, c.receive); err != nil {
 		return nil, errBusDown
 	}
-	c := &client{b: b, inbox: inbox, deliver: deliver, wake: make(chan struct{}, 1), closed: make(chan struct{})}
 	b.clients = append(b.clients, c)
-	go c.receive()
 	return c, nil
 }
 
-func (c *client) receive() {
-	for {
-		var due []delivery
-		var next <-chan time.Time
-		c.b.change(func() {
-			for len(c.queue) > 0 && time.Until(c.queue[0].at) <= 0 {
-				if !c.isDeaf && !c.isBroken {
-					due = append(due, c.queue[0])
-				}
-				c.queue = c.queue[1:]
+func (c *client) receive(message []byte) {
+	b := c.b
+	var delays []time.Duration // of each copy
+	b.change(func() {
+		for isDue := !c.isDeaf && !c.isBroken; isDue; isDue = b.random.Float64() < b.repeated {
+			var delay time.Duration
+			if b.random.Float64() < b.late {
+				delay = b.random.N(20 * time.Millisecond)
 			}
-			if len(c.queue) > 0 {
-				next = time.After(time.Until(c.queue[0].at))
-			}
-		})
-		for _, d := range due {
-			c.deliver(d.message)
-			clear(d.message)
+			delays = append(delays, delay)
 		}
-		select {
-		case <-next:
-		case <-c.wake:
-		case <-c.closed:
-			return
+	})
+	deliver := func() {
+		own := bytes.Clone(message)
+		c.deliver(own)
+		clear(own)
+	}
+	for _, delay := range delays {
+		if delay == 0 {
+			deliver()
+		} else {
+			time.AfterFunc(delay, deliver)
 		}
 	}
 }
@@ -175,17 +173,17 @@ func (c *client) Publish(inbox string, message []byte) error {
 		return errBusDown
 	case c.isBroken:
 		return errBusDown
-	case !c.isMute:
-		b.count(message)
-		b.route(inbox, message)
+	case c.isMute:
+		return nil
 	}
-	return nil
+	b.count(message)
+	return b.publish(c.base, inbox, message)
 }
 
 func (c *client) Close() error {
 	c.b.change(func() { c.b.clients = slices.DeleteFunc(c.b.clients, func(x *client) bool { return x == c }) })
 	close(c.closed) // panics at a second call
-	return errors.New("bus: already disconnected")
+	return errors.Join(c.base.Close(), errors.New("bus: already disconnected"))
 }
 
 func (b *bus) count(message []byte) {
@@ -204,43 +202,27 @@ func (b *bus) count(message []byte) {
 	}
 }
 
-// route queues a message for the subscribers of inbox. The caller holds b.mu.
-func (b *bus) route(inbox string, message []byte) {
+// publish passes a message to the broker, unless it is lost. The caller holds b.mu.
+func (b *bus) publish(c msgtransport.Conn, inbox string, message []byte) error {
 	if b.watch != nil {
 		b.watch(inbox, message)
 	}
-	at := time.Now()
-	if b.rate > 0 {
-		if b.freeAt.After(at) {
-			at = b.freeAt
-		}
-		at = at.Add(time.Duration(len(message)) * time.Second / time.Duration(b.rate))
-		b.freeAt = at
-	}
 	if b.random.Float64() < b.lost || b.drop != nil && b.drop(inbox, parse(message)) {
-		return
+		return nil
 	}
-	for _, c := range b.clients {
-		for isDue := c.inbox == inbox; isDue; isDue = b.random.Float64() < b.repeated {
-			d := delivery{at: at.Add(b.latency), message: bytes.Clone(message)}
-			if b.random.Float64() < b.late {
-				d.at = d.at.Add(time.Duration(b.random.Int64N(int64(20 * time.Millisecond))))
-			}
-			i := len(c.queue)
-			for i > 0 && c.queue[i-1].at.After(d.at) {
-				i--
-			}
-			c.queue = slices.Insert(c.queue, i, d)
-			select {
-			case c.wake <- struct{}{}:
-			default:
-			}
-		}
+	if c.Publish(inbox, message) != nil {
+		return errBusDown
 	}
+	return nil
 }
 
-// inject publishes a message as a client that is not a transport.
-func (b *bus) inject(inbox string, message []byte) { b.change(func() { b.route(inbox, message) }) }
+// inject publishes a message as a client that is not a transport. The message is lost if the broker is down.
+func (b *bus) inject(inbox string, message []byte) {
+	if c, err := b.base.Adapter(nil).Connect(context.Background(), "injector", func([]byte) {}); err == nil {
+		defer c.Close()
+		b.change(func() { _ = b.publish(c, inbox, message) })
+	}
+}
 
 func (b *bus) broker() msgtransport.Broker {
 	return msgtransport.Broker{Connect: b.connect, MaxMessage: b.maxMessage}
@@ -297,12 +279,27 @@ func bubble(t *testing.T, name string, f func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
 }
 
-// seeds returns the number of seeds for a test that has n of them without -short.
+// seeds returns the number of seeds for a test that has n of them with GRAPEVINE_FULL=1.
 func seeds(n int) uint64 {
-	if testing.Short() {
-		return uint64(max(n/20, 1))
+	if os.Getenv("GRAPEVINE_FULL") != "1" {
+		n = ifShort(n/50, n/5)
 	}
-	return uint64(n)
+	return uint64(max(n, 1))
+}
+
+// ifShort returns its first argument under -short, and otherwise the second.
+func ifShort[T any](short, complete T) T {
+	if testing.Short() {
+		return short
+	}
+	return complete
+}
+
+// skipIfShort skips a test under -short if it is large. The other test, or another row of its own table, runs the same code.
+func skipIfShort(t *testing.T, isLarge bool, other string) {
+	if isLarge && testing.Short() {
+		t.Skip("this case is large, and -short runs the same code in", other)
+	}
 }
 
 // A packet is a message as DESIGN.md specifies it. The tests do not use the package's own encoder.

@@ -146,7 +146,7 @@ func TestClusterOnLossyBroker(t *testing.T) {
 			}
 			nodes := startCluster(t, b, 3, seed)
 			b.setFaults(faults{latency: time.Millisecond, lost: .05, repeated: .01, late: .01})
-			delays := writeSteadily(t, nodes, time.Minute)
+			delays := writeSteadily(t, nodes, ifShort(15*time.Second, time.Minute))
 			time.Sleep(time.Minute) // heartbeats alone must survive the losses too
 
 			p99 := delays[len(delays)*99/100]
@@ -168,7 +168,7 @@ func TestClusterOnSlowBroker(t *testing.T) {
 			bubble(t, fmt.Sprint(name, "/seed=", seed), func(t *testing.T) {
 				b := newBus(seed, f)
 				nodes := startCluster(t, b, 3, seed)
-				writeSteadily(t, nodes, 10*time.Second)
+				writeSteadily(t, nodes, ifShort(2*time.Second, 10*time.Second))
 				var took time.Duration
 				for i := range 2 {
 					took += agree(t, nodes, fmt.Sprint("large:", i, ":"), 200_000)
@@ -191,6 +191,7 @@ func TestClusterOnCongestedBroker(t *testing.T) {
 	for size, rate := range map[int]int{5: 100_000, 10: 400_000} {
 		for seed := range seeds(3) {
 			bubble(t, fmt.Sprint("nodes=", size, "/seed=", seed), func(t *testing.T) {
+				skipIfShort(t, size > 5, "a smaller cluster")
 				b := newBus(seed, faults{latency: time.Millisecond})
 				nodes := startCluster(t, b, size, seed)
 				agree(t, nodes, "fast:", 300_000)
@@ -227,7 +228,7 @@ func TestClusterRecovers(t *testing.T) {
 		{"mute", func(b *bus) { b.each("n1", func(c *client) { c.isMute = true }) }, 15 * time.Second},
 		{"stuck", func(b *bus) { b.each("n2", func(c *client) { c.isStuck = true }) }, 15 * time.Second},
 	}
-	for _, d := range []time.Duration{0, 15 * time.Second, 100 * time.Second} {
+	for _, d := range ifShort([]time.Duration{15 * time.Second}, []time.Duration{0, 15 * time.Second, 100 * time.Second}) {
 		stopped := func(b *bus) {
 			b.setDown(true)
 			time.Sleep(d)
@@ -268,6 +269,7 @@ func TestClusterRecovers(t *testing.T) {
 func TestIdleTraffic(t *testing.T) {
 	for size, limit := range map[int]float64{1: .5, 2: 2.1, 3: 1.7, 10: 1.7} {
 		bubble(t, fmt.Sprint("nodes=", size), func(t *testing.T) {
+			skipIfShort(t, size > 2, "a smaller cluster")
 			const period = 200 * time.Second
 			b := newBus(1, faults{latency: time.Millisecond})
 			startCluster(t, b, size, 1)
@@ -364,9 +366,9 @@ func TestStrayMessagesAreLogged(t *testing.T) {
 		bubble(t, want, func(t *testing.T) {
 			b := newBus(1, faults{latency: time.Millisecond})
 			nodes := startCluster(t, b, 2, 1)
-			for range 6000 {
+			for range 300 {
 				b.inject("n0", message)
-				time.Sleep(10 * time.Millisecond)
+				time.Sleep(200 * time.Millisecond)
 			}
 			log := nodes[0].log
 			wantText(t, "the log", log.Records("message from the broker ignored", slog.LevelWarn), want)

@@ -27,6 +27,7 @@ func TestConformance(t *testing.T) {
 		},
 		MaxFrame: streamtransport.DefaultMaxFrame,
 		Silent:   addr("silent"),
+		Links:    ifShort(100, 1000),
 	})
 }
 

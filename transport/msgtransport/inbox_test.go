@@ -88,6 +88,7 @@ func TestFloodsTakeBoundedMemory(t *testing.T) {
 		},
 	} {
 		bubble(t, name, func(t *testing.T) {
+			skipIfShort(t, name != "segments beyond the limit", "another flood, and TestSearch")
 			s := newStranger(t)
 			before, goroutines := heap.Live(), runtime.NumGoroutine()
 			flood(s)
@@ -120,6 +121,7 @@ func TestFloodsTakeBoundedMemory(t *testing.T) {
 
 // TestFloodOfOpensTakesBoundedMemory runs in real time, because a bubble retains stopped timers until their time has come.
 func TestFloodOfOpensTakesBoundedMemory(t *testing.T) {
+	skipIfShort(t, true, "TestFloodOfOpensLocksOutNoPeer")
 	s := newStranger(t)
 	before, goroutines := heap.Live(), runtime.NumGoroutine()
 	for i := range 50_000 {
@@ -199,7 +201,7 @@ func TestIdleLinksReleaseTheirBuffers(t *testing.T) {
 		var open []transport.Link
 		for range links {
 			dialed, accepted := link(t, from, to)
-			relay(t, dialed, accepted, 1e6)
+			relay(t, dialed, accepted, ifShort[int](200e3, 1e6))
 			relay(t, dialed, accepted, 1)
 			go accepted.Recv() // lets streamtransport shrink its own buffer
 			open = append(open, dialed)

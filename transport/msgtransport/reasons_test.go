@@ -125,6 +125,7 @@ func TestSlowPublishIsNamed(t *testing.T) {
 		{"near and busy", time.Millisecond, 10 * time.Millisecond, 500_000, false},
 	} {
 		bubble(t, c.name, func(t *testing.T) {
+			skipIfShort(t, c.size > 100, "the other rows")
 			b := newBus(1, faults{latency: time.Millisecond})
 			broker := b.with(hooks{publish: func(conn msgtransport.Conn, inbox string, message []byte) error {
 				time.Sleep(c.call)

@@ -179,6 +179,7 @@ func TestListenBehindBacklog(t *testing.T) {
 }
 
 func TestIdleTrafficOnSlowBroker(t *testing.T) {
+	skipIfShort(t, true, "TestClusterOnSlowBroker")
 	messages := func(rate int) (n int) {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBus(1, faults{latency: time.Millisecond})

@@ -16,7 +16,11 @@ func TestDialWhileClosing(t *testing.T) {
 	refuse := func(context.Context, transport.Addr) (net.Conn, error) {
 		return nil, errors.New("nobody there")
 	}
-	for range 2000 {
+	rounds := 2000
+	if testing.Short() {
+		rounds = 100
+	}
+	for range rounds {
 		tr, err := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{Dialer: refuse})
 		if err != nil {
 			t.Fatal(err)
