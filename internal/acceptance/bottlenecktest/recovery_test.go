@@ -148,7 +148,7 @@ func TestOutageWithDialOnlyNodes(t *testing.T) {
 	)
 }
 
-// These capacities are too low for a recovery with the default timers. The test follows the advice in docs/reference/failures.md.
+// These capacities are too low for a recovery with the default timers. The test follows the advice in docs/failures.md.
 func TestLongerTimersEndStorm(t *testing.T) {
 	wantCalm := func(c *cluster, after string) {
 		c.put(0, nil)

@@ -171,7 +171,7 @@ func TestDistantBroker(t *testing.T) {
 	})
 }
 
-// TestIdleTraffic compares the seed "*" with the name of the first node. It checks the figure in docs/reference/brokers.md.
+// TestIdleTraffic compares the seed "*" with the name of the first node. It checks the figure in docs/benchmarks.md.
 func TestIdleTraffic(t *testing.T) {
 	sizes := sample(0, 1, 2, 3)
 	if os.Getenv("GRAPEVINE_FULL") == "1" {
