@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -282,24 +283,9 @@ func bubble(t *testing.T, name string, f func(*testing.T)) {
 // seeds returns the number of seeds for a test that has n of them with GRAPEVINE_FULL=1.
 func seeds(n int) uint64 {
 	if os.Getenv("GRAPEVINE_FULL") != "1" {
-		n = ifShort(n/50, n/5)
+		n = shortrun.Size(n/5, n/50)
 	}
 	return uint64(max(n, 1))
-}
-
-// ifShort returns its first argument under -short, and otherwise the second.
-func ifShort[T any](short, complete T) T {
-	if testing.Short() {
-		return short
-	}
-	return complete
-}
-
-// skipIfShort skips a test under -short if it is large. The other test, or another row of its own table, runs the same code.
-func skipIfShort(t *testing.T, isLarge bool, other string) {
-	if isLarge && testing.Short() {
-		t.Skip("this case is large, and -short runs the same code in", other)
-	}
 }
 
 // A packet is a message as DESIGN.md specifies it. The tests do not use the package's own encoder.

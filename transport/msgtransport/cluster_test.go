@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -146,7 +147,7 @@ func TestClusterOnLossyBroker(t *testing.T) {
 			}
 			nodes := startCluster(t, b, 3, seed)
 			b.setFaults(faults{latency: time.Millisecond, lost: .05, repeated: .01, late: .01})
-			delays := writeSteadily(t, nodes, ifShort(15*time.Second, time.Minute))
+			delays := writeSteadily(t, nodes, shortrun.Size(time.Minute, 15*time.Second))
 			time.Sleep(time.Minute) // heartbeats alone must survive the losses too
 
 			p99 := delays[len(delays)*99/100]
@@ -168,7 +169,7 @@ func TestClusterOnSlowBroker(t *testing.T) {
 			bubble(t, fmt.Sprint(name, "/seed=", seed), func(t *testing.T) {
 				b := newBus(seed, f)
 				nodes := startCluster(t, b, 3, seed)
-				writeSteadily(t, nodes, ifShort(2*time.Second, 10*time.Second))
+				writeSteadily(t, nodes, shortrun.Size(10*time.Second, 2*time.Second))
 				var took time.Duration
 				for i := range 2 {
 					took += agree(t, nodes, fmt.Sprint("large:", i, ":"), 200_000)
@@ -191,7 +192,9 @@ func TestClusterOnCongestedBroker(t *testing.T) {
 	for size, rate := range map[int]int{5: 100_000, 10: 400_000} {
 		for seed := range seeds(3) {
 			bubble(t, fmt.Sprint("nodes=", size, "/seed=", seed), func(t *testing.T) {
-				skipIfShort(t, size > 5, "a smaller cluster")
+				if size > 5 {
+					shortrun.Skip(t, "a smaller cluster runs the same code")
+				}
 				b := newBus(seed, faults{latency: time.Millisecond})
 				nodes := startCluster(t, b, size, seed)
 				agree(t, nodes, "fast:", 300_000)
@@ -228,7 +231,7 @@ func TestClusterRecovers(t *testing.T) {
 		{"mute", func(b *bus) { b.each("n1", func(c *client) { c.isMute = true }) }, 15 * time.Second},
 		{"stuck", func(b *bus) { b.each("n2", func(c *client) { c.isStuck = true }) }, 15 * time.Second},
 	}
-	for _, d := range ifShort([]time.Duration{15 * time.Second}, []time.Duration{0, 15 * time.Second, 100 * time.Second}) {
+	for _, d := range shortrun.Size([]time.Duration{0, 15 * time.Second, 100 * time.Second}, []time.Duration{15 * time.Second}) {
 		stopped := func(b *bus) {
 			b.setDown(true)
 			time.Sleep(d)
@@ -269,7 +272,9 @@ func TestClusterRecovers(t *testing.T) {
 func TestIdleTraffic(t *testing.T) {
 	for size, limit := range map[int]float64{1: .5, 2: 2.1, 3: 1.7, 10: 1.7} {
 		bubble(t, fmt.Sprint("nodes=", size), func(t *testing.T) {
-			skipIfShort(t, size > 2, "a smaller cluster")
+			if size > 2 {
+				shortrun.Skip(t, "a smaller cluster runs the same code")
+			}
 			const period = 200 * time.Second
 			b := newBus(1, faults{latency: time.Millisecond})
 			startCluster(t, b, size, 1)

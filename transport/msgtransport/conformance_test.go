@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -27,7 +28,7 @@ func TestConformance(t *testing.T) {
 		},
 		MaxFrame: streamtransport.DefaultMaxFrame,
 		Silent:   addr("silent"),
-		Links:    ifShort(100, 1000),
+		Links:    shortrun.Size(1000, 100),
 	})
 }
 

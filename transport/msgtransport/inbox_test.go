@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -88,7 +89,9 @@ func TestFloodsTakeBoundedMemory(t *testing.T) {
 		},
 	} {
 		bubble(t, name, func(t *testing.T) {
-			skipIfShort(t, name != "segments beyond the limit", "another flood, and TestSearch")
+			if name != "segments beyond the limit" {
+				shortrun.Skip(t, "another flood and TestSearch run the same code with less data")
+			}
 			s := newStranger(t)
 			before, goroutines := heap.Live(), runtime.NumGoroutine()
 			flood(s)
@@ -121,7 +124,7 @@ func TestFloodsTakeBoundedMemory(t *testing.T) {
 
 // TestFloodOfOpensTakesBoundedMemory runs in real time, because a bubble retains stopped timers until their time has come.
 func TestFloodOfOpensTakesBoundedMemory(t *testing.T) {
-	skipIfShort(t, true, "TestFloodOfOpensLocksOutNoPeer")
+	shortrun.Skip(t, "TestFloodOfOpensLocksOutNoPeer runs the same code with less data")
 	s := newStranger(t)
 	before, goroutines := heap.Live(), runtime.NumGoroutine()
 	for i := range 50_000 {
@@ -201,7 +204,7 @@ func TestIdleLinksReleaseTheirBuffers(t *testing.T) {
 		var open []transport.Link
 		for range links {
 			dialed, accepted := link(t, from, to)
-			relay(t, dialed, accepted, ifShort[int](200e3, 1e6))
+			relay(t, dialed, accepted, shortrun.Size[int](1e6, 200e3))
 			relay(t, dialed, accepted, 1)
 			go accepted.Recv() // lets streamtransport shrink its own buffer
 			open = append(open, dialed)

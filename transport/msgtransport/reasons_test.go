@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
@@ -125,7 +126,9 @@ func TestSlowPublishIsNamed(t *testing.T) {
 		{"near and busy", time.Millisecond, 10 * time.Millisecond, 500_000, false},
 	} {
 		bubble(t, c.name, func(t *testing.T) {
-			skipIfShort(t, c.size > 100, "the other rows")
+			if c.size > 100 {
+				shortrun.Skip(t, "the other rows run the same code with less data")
+			}
 			b := newBus(1, faults{latency: time.Millisecond})
 			broker := b.with(hooks{publish: func(conn msgtransport.Conn, inbox string, message []byte) error {
 				time.Sleep(c.call)

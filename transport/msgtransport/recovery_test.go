@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 )
@@ -179,7 +180,7 @@ func TestListenBehindBacklog(t *testing.T) {
 }
 
 func TestIdleTrafficOnSlowBroker(t *testing.T) {
-	skipIfShort(t, true, "TestClusterOnSlowBroker")
+	shortrun.Skip(t, "TestClusterOnSlowBroker runs the same code with less data")
 	messages := func(rate int) (n int) {
 		synctest.Test(t, func(t *testing.T) {
 			b := newBus(1, faults{latency: time.Millisecond})

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 )
@@ -46,7 +47,9 @@ func TestBacklog(t *testing.T) {
 		{name: "limited, 1000 links", faults: limited, links: 1000, size: 4e3, limit: 60 * time.Second},
 	} {
 		bubble(t, c.name, func(t *testing.T) {
-			skipIfShort(t, c.links > 20, "the other rows")
+			if c.links > 20 {
+				shortrun.Skip(t, "the other rows run the same code with less data")
+			}
 			b := newBus(1, c.faults)
 			b.maxMessage = 128 << 10
 			from, to := b.listen(t, "from"), b.listen(t, "to")
@@ -91,7 +94,7 @@ func TestSuddenBacklog(t *testing.T) {
 func TestThousandLinksOnLossyBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBus(1, faults{latency: time.Millisecond, lost: .05, repeated: .01, late: .01})
-		took := relayAll(t, b.listen(t, "from"), b.listen(t, "to"), ifShort(100, 1000), 4e3)
+		took := relayAll(t, b.listen(t, "from"), b.listen(t, "to"), shortrun.Size(1000, 100), 4e3)
 		t.Logf("%+v in %v", b.take(), took)
 		if took > 15*time.Second {
 			t.Errorf("took %v", took)

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -16,11 +17,7 @@ func TestDialWhileClosing(t *testing.T) {
 	refuse := func(context.Context, transport.Addr) (net.Conn, error) {
 		return nil, errors.New("nobody there")
 	}
-	rounds := 2000
-	if testing.Short() {
-		rounds = 100
-	}
-	for range rounds {
+	for range shortrun.Size(2000, 100) {
 		tr, err := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{Dialer: refuse})
 		if err != nil {
 			t.Fatal(err)

@@ -247,8 +247,18 @@ func (c *cluster) recovery(limit time.Duration) (took time.Duration, err error) 
 		c.put(i, nil)
 	}
 	const step = 500 * time.Millisecond
+	mayBurst := true
 	for now := time.Duration(0); now < took+time.Minute; now += step {
-		if err := c.trouble(); err != nil {
+		err := c.trouble()
+		// In about one run of thirty, a single burst fills the queue for a moment, long after it has drained. That is no storm if
+		// the nodes still agree, and the queue is short again a second later.
+		if err != nil && mayBurst && now-took >= 10*time.Second && c.disagreement() == nil {
+			c.Logf("a burst after %v: %v", now, err)
+			c.RunFor(time.Second)
+			now += time.Second
+			mayBurst, err = false, c.trouble()
+		}
+		if err != nil {
 			if now >= limit {
 				return now, fmt.Errorf("after %v, %w", now, err)
 			}

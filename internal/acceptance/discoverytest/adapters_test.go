@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 func TestDeniedLobbyIsNamed(t *testing.T) {
@@ -69,9 +70,7 @@ func TestOneConnection(t *testing.T) {
 
 // Two nodes that have no link find each other without a restart once the broker allows a second connection.
 func TestOneConnectionIsTriedAgain(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for an hour; -short has such a broker in TestOneConnection")
-	}
+	shortrun.Skip(t, "it waits for an hour, and TestOneConnection has such a broker too")
 	runOn(t, func(w *world) {
 		w.quirks.Store(&quirks{isSingle: true})
 		nodes := w.disturbTrial(func(*node) {})

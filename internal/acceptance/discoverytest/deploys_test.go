@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // roll replaces all nodes twice, in batches, with nodes that have new names. Each old node writes an entry just before it stops. The
@@ -108,7 +109,7 @@ func TestListenerIsReplaced(t *testing.T) {
 func TestStartTogether(t *testing.T) {
 	run(t, func(w *world) {
 		var nodes []*node
-		for range ifShort(4, 10) {
+		for range shortrun.Size(10, 4) {
 			nodes = append(nodes, w.spawn(spec{}))
 		}
 		for _, n := range nodes {

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -75,7 +76,7 @@ func TestStrangerWithChangingNames(t *testing.T) {
 		s.timeout = 1900 * time.Millisecond
 		var pod *node
 		var atReady <-chan error
-		for i := range ifShort(5, 20) {
+		for i := range shortrun.Size(20, 5) {
 			w.spawn(s) // fails, at the latest with its timeout
 			var delay time.Duration
 			if i == 0 {
@@ -92,9 +93,7 @@ func TestStrangerWithChangingNames(t *testing.T) {
 
 // A refusal of a group of waiting nodes hides the advice to bootstrap only for a while after the stranger has gone.
 func TestRefusalIsForgotten(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for half an hour; -short has the refusal of a group in TestRefusedGroupWaits")
-	}
+	shortrun.Skip(t, "it waits for half an hour, and TestRefusedGroupWaits has the refusal of a group too")
 	runOn(t, func(w *world) {
 		stranger := w.intrude(mistakes[0].spec)
 		first := w.launch(spec{timeout: time.Hour})
@@ -233,7 +232,7 @@ func TestFloodInLobby(t *testing.T) {
 		flooder := w.add(func(ctx context.Context, p *process) func() {
 			c, err := p.client.connect(ctx, "flooder", func([]byte) {})
 			w.check(err)
-			pause := 10 * time.Second / ifShort[time.Duration](100, 500) // for that many messages a second
+			pause := 10 * time.Second / shortrun.Size[time.Duration](500, 100) // for that many messages a second
 			for random := p.host.Rand(); ctx.Err() == nil; time.Sleep(pause) {
 				for range 10 {
 					before, _ := w.broker.Load()

@@ -20,6 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/recoverytest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -79,19 +80,11 @@ func runOn(t *testing.T, f func(*world), kinds ...gossiptest.Delivery) {
 // pick returns the choice that the seed selects.
 func pick[T any](w *world, choices ...T) T { return choices[w.Rand().IntN(len(choices))] }
 
-// ifShort returns its first argument under -short, and otherwise the second.
-func ifShort[T any](short, complete T) T {
-	if testing.Short() {
-		return short
-	}
-	return complete
-}
-
 // sample returns the rows of a table, or under -short only the one with the given index.
-func sample[T any](index int, rows ...T) []T { return ifShort(rows[index:][:1], rows) }
+func sample[T any](index int, rows ...T) []T { return shortrun.Size(rows, rows[index:][:1]) }
 
 // idle lets the time d pass, in which the nodes back off or forget. Under -short, it lets at most 30 seconds pass.
-func (w *world) idle(d time.Duration) { w.RunFor(ifShort(min(d, 30*time.Second), d)) }
+func (w *world) idle(d time.Duration) { w.RunFor(shortrun.Size(d, min(d, 30*time.Second))) }
 
 // A process is the application of a host.
 type process struct {
@@ -307,7 +300,7 @@ func (w *world) form(size int, s spec) []*node {
 		w.check(nodes[i].result())
 	}
 	w.write(nodes[0])
-	w.RunFor(20*time.Second + w.Rand().N(ifShort(time.Second, 26*time.Second)))
+	w.RunFor(20*time.Second + w.Rand().N(shortrun.Size(26*time.Second, time.Second)))
 	return nodes
 }
 
