@@ -42,6 +42,9 @@ ratelimit() { full_size '.*' ./gossip/ratelimit; }
 lines() { full_size '.*' ./internal/acceptance/networktest; }
 
 # bottlenecks checks the recovery of a cluster behind a narrow link or broker.
-bottlenecks() { full_size '.*' ./internal/acceptance/bottlenecktest | grep -v '^=== '; }
+bottlenecks() {
+	export GOGC=400 GOSSIPTEST_BASE=$seed GOSSIPTEST_CHECK=none
+	GOSSIPTEST_RUNS=$(portion 2) full_size '.*' -cpu=1 ./internal/acceptance/bottlenecktest | grep -v '^=== '
+}
 
 grpc() { full_size 'NodesJoinByOneDNSName|StrangersAtPort' ./internal/acceptance/grpctest; }

@@ -69,8 +69,16 @@ overlaps() {
 	return "$status"
 }
 
-# discovery checks that nodes find each other through three kinds of broker.
-discovery() { full_size '.*' ./internal/acceptance/discoverytest | grep -v '^=== '; }
+# discovery checks that nodes find each other through three kinds of broker, and that their links survive its faults.
+discovery() {
+	local package=./internal/acceptance/discoverytest status=0
+	export GOGC=400 GOSSIPTEST_BASE=$seed GOSSIPTEST_CHECK=none
+	GOSSIPTEST_RUNS=$(portion 12) go test -count=1 -cpu=1 -timeout=1h "$package" || status=1
+	GOSSIPTEST_RUNS=$(portion 140) go test -count=1 -cpu=1 -run='^TestListenerIsReplaced$' "$package" || status=1 # its faults are the rarest
+	full_size IdleTraffic -cpu=1 "$package" | grep -v '^=== ' || status=1
+	full_size 'Cluster.*|Search' ./transport/msgtransport | grep -Ev '^(=== | +--- PASS)' || status=1
+	return "$status"
+}
 
 # replacements replaces every node of 5,000 clusters that have the default settings.
 replacements() { GRAPEVINE_REPLACEMENTS=$(portion 5000),$seed GOGC=400 go test -count=1 -v -timeout=1h ./internal/acceptance/defaultstest; }
