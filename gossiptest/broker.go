@@ -45,6 +45,7 @@ type Broker struct {
 
 // BrokerModel describes how a [Broker] works. The zero value is a broker without delays or limits, with [FanOut].
 type BrokerModel struct {
+	// Delivery says how the broker treats several subscribers of one inbox.
 	Delivery Delivery
 
 	// Latency is the time that each message spends in the broker, in addition to any wait for the bottleneck. In a [Sim], the
@@ -52,7 +53,7 @@ type BrokerModel struct {
 	Latency time.Duration
 
 	// MessageRate and ByteRate are the capacity per second of a bottleneck, which has one queue for all clients. A message counts
-	// once for each subscriber that is to get it, or once if there is none. Zero means no limit.
+	// once for each subscriber that is to get it, or once if it has no subscriber. Zero means no limit.
 	MessageRate, ByteRate float64
 
 	// MaxQueue is the number of messages that can wait for the bottleneck. Further ones are dropped. Zero means no limit.
@@ -74,7 +75,7 @@ const (
 	// while it has no subscriber, even if the broker stops. Publish fails for an inbox that has never had one.
 	WorkQueue
 
-	// Takeover ends the connection of a subscriber when another one subscribes, as MQTT does if the client ID depends on the inbox.
+	// Takeover closes the connection of a subscriber when another one subscribes, as MQTT does if the client ID depends on the inbox.
 	Takeover
 )
 
