@@ -235,13 +235,13 @@ func TestRevisionCases(t *testing.T) {
 			e.rest()
 		}},
 		{name: "repair", has: true, reads: "good", run: func(e stage) {
-			e.put(1, "bad", asVersion(5e9))
+			e.put(1, "bad", asVersion(time.Now().Unix()+12*3600))
 			e.rest()
 			e.put(0, "good", &gossip.WriteOptions{Version: time.Now(), Repair: true})
 			e.take(0)
 		}},
 		{name: "repair that the reader has missed", reads: absent, run: func(e stage) {
-			e.put(1, "bad", asVersion(5e9))
+			e.put(1, "bad", asVersion(time.Now().Unix()+12*3600))
 			e.rest()
 			var cutOnceWritten func() // the reader has confirmed the deletion by then
 			cutOnceWritten = func() {
@@ -256,7 +256,7 @@ func TestRevisionCases(t *testing.T) {
 			e.take(0)
 		}},
 		{name: "repaired since", has: true, reads: "good", run: func(e stage) {
-			e.put(1, "bad", asVersion(5e9))
+			e.put(1, "bad", asVersion(time.Now().Unix()+12*3600))
 			e.take(1)
 			e.rest()
 			e.put(0, "good", &gossip.WriteOptions{Version: time.Now(), Repair: true})
