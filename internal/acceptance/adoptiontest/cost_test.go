@@ -23,7 +23,7 @@ func clusterSizes() []int {
 	if isFull() {
 		return []int{3, 10, 30}
 	}
-	return []int{3, 10}
+	return []int{3}
 }
 
 // withOwnPrefix gives a pod a store of its own in the database, under its name.
