@@ -69,6 +69,8 @@
 // grapevine_clock_offset_seconds, grapevine_certificate_needs_care, grapevine_store_errors_total and
 // grapevine_resolver_errors_total. The description of each alert says how to respond.
 //
+// With a shared store, grapevine_store_orphans is [gossip.Status.Orphans]. It should return to 0 within minutes of a deploy.
+//
 // # Symptoms
 //
 // These changes in the other metrics have a likely cause:
@@ -355,6 +357,7 @@ func gauges(s gossip.Status, isConnected, isCaughtUp bool) []single[float64] {
 			float64(len(s.PlaintextLinks))},
 		{"callbacks_pending", "Changes that are waiting for a callback or watch.", float64(s.CallbacksPending)},
 		{"infos_withheld", "Entries that the node is missing because they exceed size limits.", float64(s.Withheld)},
+		{"store_orphans", "Stores in a shared Store whose owners are gone, and that no node has taken over yet.", float64(s.Orphans)},
 		{"clock_offset_seconds", "Correction that the node adds to its clock. 0 unless most peers disagree with the clock.",
 			s.ClockOffset.Seconds()},
 		{"infos", "Entries in the node's replica, including the hidden announcements of failed members.", float64(s.Infos)},
