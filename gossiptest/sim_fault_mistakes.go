@@ -46,7 +46,7 @@ func distinct(lists ...[]int) int {
 
 // lastsNoTime reports whether f needs a duration, but has none set. A host that goes down for no time still restarts.
 func lastsNoTime(f fault.Fault) bool {
-	return f.For == 0 && !slices.Contains([]fault.Kind{fault.Crash, fault.Wipe, fault.Restart, fault.Silence, fault.PowerLoss}, f.Kind)
+	return f.For == 0 && !stopsHosts(f.Kind)
 }
 
 func usesTo(k fault.Kind) bool { return k == fault.OneWay || k == fault.LinkRate || k == fault.MTU }

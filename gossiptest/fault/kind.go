@@ -35,8 +35,8 @@ const (
 	// still fire, so a loop around time.Sleep that only changes memory or files keeps running. To have Pause stop
 	// such a loop, wait on a timer of Host.Clock, or call Sim.Machines, after which Pause stops every goroutine.
 	Pause
-	// Clock sets the wall clocks of Nodes ahead by Amount seconds. In package gossiptest it affects the clock that
-	// Host.Clock returns. It affects time.Now only after Sim.Machines.
+	// Clock sets the wall clocks of Nodes ahead by Amount seconds, at most ten years in either direction. In package gossiptest it
+	// affects the clock that Host.Clock returns. It affects time.Now only after Sim.Machines.
 	Clock
 	Drift // the clocks of Nodes gain Amount seconds per second (-0.5 to 1); package time is not affected
 
@@ -105,7 +105,11 @@ type spec struct {
 	min, max float64
 }
 
-const day = 24 * 60 * 60
+// These durations are in seconds.
+const (
+	day    = 24 * 60 * 60
+	decade = 3650 * day
+)
 
 // specs describes each kind. The name must correspond to the constant, such as "store-slow" for StoreSlow. Check
 // validates Amount only if max is nonzero.
@@ -133,7 +137,7 @@ var specs = [...]spec{
 	Silence:       {name: "silence", target: onHosts, nodes: true},
 	Pause:         {name: "pause", target: onHosts, nodes: true},
 	Overload:      {name: "overload", target: onHosts, nodes: true, max: 1},
-	Clock:         {name: "clock", target: onHosts, nodes: true, min: -day, max: day},
+	Clock:         {name: "clock", target: onHosts, nodes: true, min: -decade, max: decade},
 	Drift:         {name: "drift", target: onHosts, nodes: true, min: -0.5, max: 1},
 	Datagrams:     {name: "datagrams", target: onNetwork, max: 1},
 	Duplicate:     {name: "duplicate", target: onNetwork, max: 1},

@@ -1,13 +1,13 @@
 package simhost
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -15,10 +15,17 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
+// These are the defaults of World.SetStreamSizes.
 const (
-	streamWindow = 256 << 10 // maximum number of bytes written but not yet read
-	streamChunk  = 32 << 10  // maximum number of bytes in one frame
+	streamWindow = 256 << 10
+	streamChunk  = 32 << 10
 )
+
+// SetStreamSizes sets the maximum number of bytes that a stream has written and its peer has not read, and the maximum number of
+// bytes in one of its frames. Zero selects the default.
+func (w *World) SetStreamSizes(window, chunk int) {
+	w.Locked(func() { w.streamWindow, w.streamChunk = window, chunk })
+}
 
 // Stream is a net.Conn between two simulated hosts. Its data travels in frames on a link. Unlike the methods of a
 // link, Read and Write act immediately instead of waiting for the World to schedule them, because their callers may
@@ -128,9 +135,9 @@ func (s *Stream) push() {
 		}
 		return
 	}
-	n := s.shorten(min(len(s.out), streamChunk), saltSplit, s.sent)
-	chunk := slices.Clone(s.out[:n])
-	s.out = slices.Delete(s.out, 0, n)
+	n := s.shorten(min(len(s.out), cmp.Or(c.run.w.streamChunk, streamChunk)), saltSplit, s.sent)
+	chunk := s.out[:n:n] // later writes only append, so they never change these bytes
+	s.out = s.out[n:]
 	s.busy = true
 	s.sent += n
 	c.run.w.transmit(c, chunk)
@@ -171,7 +178,7 @@ func (s *Stream) Write(b []byte) (n int, err error) {
 		case len(b) == 0:
 			return n, nil
 		}
-		if room := min(streamWindow-s.unread(), len(b)); room > 0 {
+		if room := min(cmp.Or(w.streamWindow, streamWindow)-s.unread(), len(b)); room > 0 {
 			s.out = append(s.out, b[:room]...)
 			b, n = b[room:], n+room
 			if s.c.ended {
