@@ -24,7 +24,7 @@ func BenchmarkFullBudgets(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
-			net, store := memnet.New(nil, nil), &disk{values: map[string][]byte{}}
+			net, store := memnet.New(nil, nil), new(storage.Memory)
 			start := func(name string, store storage.Store, seeds ...string) *grapevine.Node {
 				n, err := grapevine.Start(b.Context(), grapevine.Config{
 					Cluster: "shop", Name: name, Transport: net.Listen(name), Store: store, Seeds: seeds, Logger: slog.New(slog.DiscardHandler),
@@ -50,7 +50,10 @@ func BenchmarkFullBudgets(b *testing.B) {
 			if got := n.Status().Tombstones; got != exposed+ordinary {
 				b.Fatalf("the node holds %d tombstones, want %d", got, exposed+ordinary)
 			}
-			stored := len(store.contents())
+			stored := 0
+			for _, value := range valuesOf(b, store) {
+				stored += len(value)
+			}
 			used := heap.Live() - empty - stored
 
 			for i := 0; b.Loop(); i++ {

@@ -24,7 +24,7 @@ func leaveBehind(w *world, fresh, old *pod) {
 // forEachLoss runs body for both ways in which a node might lose a tombstone. forget lets much time pass, or makes a pod evict tombstones.
 func forEachLoss(t *testing.T, body func(w *world, forget func(*pod))) {
 	t.Run("age", func(t *testing.T) {
-		inWorld(t, shortTTL, func(w *world) { body(w, func(*pod) { time.Sleep(7 * time.Minute) }) })
+		inWorld(t, shortTTL, func(w *world) { body(w, func(*pod) { w.RunFor(7 * time.Minute) }) })
 	})
 	t.Run("budget", func(t *testing.T) {
 		inWorld(t, smallBudget, func(w *world) { body(w, (*pod).overflow) })
@@ -49,7 +49,7 @@ func TestReturningNode(t *testing.T) {
 func TestReturningDirectory(t *testing.T) {
 	forEachLoss(t, func(w *world, forget func(*pod)) {
 		fresh, old := w.diskless("fresh"), w.diskless("old")
-		old.dir, old.persist = w.TempDir(), []string{"token:"}
+		old.dir, old.persist = t.TempDir(), []string{"token:"}
 		leaveBehind(w, fresh, old)
 		forget(fresh)
 		w.check(old.try())
@@ -111,14 +111,15 @@ func TestWrongClock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inWorld(t, smallBudget, func(w *world) {
 				fresh, old := w.pod("fresh"), w.pod("old")
-				old.skew, fresh.skew = tc.writer, tc.deleter
+				old.setSkew(tc.writer)
+				fresh.setSkew(tc.deleter)
 				w.start(old)
 				old.put(revoked, valid)
 				w.start(fresh)
 				w.stop(old)
 				fresh.delete(revoked)
 				fresh.overflow()
-				old.skew = tc.returning
+				old.setSkew(tc.returning)
 				w.check(old.try())
 				w.wantDeleted(fresh, old)
 				fresh.wantServing(valid)
@@ -134,7 +135,7 @@ func TestLongSplit(t *testing.T) {
 				a, b, c, d := w.diskless("a"), w.diskless("b"), w.diskless("c"), w.diskless("d")
 				w.start(a, b, c, d)
 				b.put(revoked, valid)
-				time.Sleep(5 * time.Second)
+				w.RunFor(5 * time.Second)
 				w.isolate(c, d)
 				a.delete(revoked)
 				a.put("token:left")
@@ -143,7 +144,7 @@ func TestLongSplit(t *testing.T) {
 				if sides == "both sides delete" {
 					forget(c)
 				}
-				w.net.Heal()
+				w.hosts.Heal()
 				w.wantDeleted(a, b)
 				w.wantDeleted(a, b, c, d)
 				for _, p := range []*pod{a, b, c, d} {
@@ -163,14 +164,14 @@ func TestDeletedCountStaysDeleted(t *testing.T) {
 		onB, errB := counter.New(b.Gossip, "hits")
 		w.check(errors.Join(errA, errB))
 		onB.Add(100)
-		time.Sleep(5 * time.Second)
+		w.RunFor(5 * time.Second)
 		w.isolate(b)
 		w.check(onA.Delete(w.Context()))
 		forget(a)
 		onB.Add(3)
-		time.Sleep(5 * time.Second)
-		w.net.Heal()
-		time.Sleep(3 * time.Minute)
+		w.RunFor(5 * time.Second)
+		w.hosts.Heal()
+		w.RunFor(3 * time.Minute)
 		if onA.Value() != 3 || onB.Value() != 3 {
 			w.Errorf("the counts are %d and %d, want the 3 that were added after the deletion", onA.Value(), onB.Value())
 		}
@@ -179,16 +180,16 @@ func TestDeletedCountStaysDeleted(t *testing.T) {
 
 // A program loads its file again. Only Repair restores the key, and only if the deletion is older than TombstoneTTL.
 func TestOlderVersion(t *testing.T) {
-	for _, wait := range []time.Duration{shortDay / 2, shortDay + time.Minute, 40 * shortDay} {
+	for _, wait := range []time.Duration{shortDay / 4, shortDay + time.Minute, 40 * shortDay} {
 		t.Run(fmt.Sprint("after ", wait), func(t *testing.T) {
 			inWorld(t, agedBudget, func(w *world) {
 				a := w.diskless("a")
 				w.start(a)
 				saved := &gossip.WriteOptions{Version: time.Now()}
 				w.check(a.Put(w.Context(), revoked, []byte("v"), saved))
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				a.delete(revoked)
-				time.Sleep(wait)
+				w.RunFor(wait)
 				w.check(a.Put(w.Context(), revoked, []byte("v"), saved))
 				w.check(a.AddInfos(w.Context(), maps.All(map[string]gossip.Info{revoked: {Stamp: saved.Version}})))
 				w.wantDeleted(a)
@@ -211,9 +212,9 @@ func TestEvictionOfExposedTombstonesIsReported(t *testing.T) {
 		for range 4 {
 			fresh.overflow()
 		}
-		time.Sleep(time.Minute)
-		if s := fresh.Status(); s.Retention != math.MaxInt64 || s.BusyPrefix != "" || fresh.log.find("tombstones") != "" {
-			w.Errorf("after ordinary evictions, Retention is %v, BusyPrefix %q, and the log has %q", s.Retention, s.BusyPrefix, fresh.log.find("tombstones"))
+		w.RunFor(time.Minute)
+		if s := fresh.Status(); s.Retention != math.MaxInt64 || s.BusyPrefix != "" || fresh.logged("tombstones") != "" {
+			w.Errorf("after ordinary evictions, Retention is %v, BusyPrefix %q, and the log has %q", s.Retention, s.BusyPrefix, fresh.logged("tombstones"))
 		}
 
 		const excess = 10
@@ -226,7 +227,7 @@ func TestEvictionOfExposedTombstonesIsReported(t *testing.T) {
 		began := time.Now()
 		for i := range 8*budget + excess - 1 {
 			fresh.delete(fmt.Sprint("job:", i))
-			time.Sleep(time.Second)
+			w.RunFor(time.Second)
 		}
 		lastEvicted := began.Add((excess - 1) * time.Second)
 		if s := fresh.Status(); s.BusyPrefix != "job:" || s.Retention != time.Since(lastEvicted) || fresh.Stats().TombstonesEvicted != excess {
@@ -234,7 +235,7 @@ func TestEvictionOfExposedTombstonesIsReported(t *testing.T) {
 				s.BusyPrefix, s.Retention, fresh.Stats().TombstonesEvicted, time.Since(lastEvicted), excess)
 		}
 		since := "stale_if_absent_before=" + began.Add(time.Second).UTC().Format("2006-01-02T15:04:05")
-		if line := fresh.log.find("may reappear"); !strings.Contains(line, "prefix=job:") || !strings.Contains(line, since) {
+		if line := fresh.logged("may reappear"); !strings.Contains(line, "prefix=job:") || !strings.Contains(line, since) {
 			w.Errorf("the log has %q, want the prefix and %s", line, since)
 		}
 		w.start(old)
@@ -249,10 +250,10 @@ func TestSlowClockRestoresNoKey(t *testing.T) {
 		w.start(a)
 		at := time.Now()
 		w.check(a.Put(w.Context(), revoked, nil, &gossip.WriteOptions{Version: at}))
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		a.delete(revoked)
-		time.Sleep(30 * time.Minute)
-		b.skew = -31 * time.Minute // as in a snapshot that was taken before the deletion
+		w.RunFor(30 * time.Minute)
+		b.setSkew(-31 * time.Minute) // as in a snapshot that was taken before the deletion
 		w.start(b)
 		if err := b.Put(w.Context(), revoked, nil, &gossip.WriteOptions{Version: at}); !errors.Is(err, gossip.ErrOldVersion) {
 			w.Errorf("Put = %v, want ErrOldVersion, because the deletion is in this node's future", err)
@@ -271,16 +272,16 @@ func TestCounterAfterOldDeletion(t *testing.T) {
 		cb, err := counter.New(b.Gossip, "n")
 		w.check(err)
 		cb.Add(1)
-		time.Sleep(5 * time.Second)
+		w.RunFor(5 * time.Second)
 		w.isolate(b)
 		w.check(ca.Delete(w.Context()))
-		time.Sleep(3 * time.Minute)
+		w.RunFor(3 * time.Minute)
 		cb.Add(10)
-		time.Sleep(time.Minute)
-		w.net.Heal()
-		time.Sleep(2 * time.Minute)
+		w.RunFor(time.Minute)
+		w.hosts.Heal()
+		w.RunFor(2 * time.Minute)
 		cb.Add(100)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		if ca.Value() < 110 {
 			w.Errorf("the counter is %d, but 110 were added after the deletion", ca.Value())
 		}
@@ -299,22 +300,22 @@ func TestCounterDeleterWasDown(t *testing.T) {
 				cb, err := counter.New(b.Gossip, "n")
 				w.check(err)
 				cb.Add(1)
-				time.Sleep(5 * time.Second)
+				w.RunFor(5 * time.Second)
 				w.isolate(b)
 				w.check(ca.Delete(w.Context()))
 				if down > 0 {
 					w.stop(a)
 				}
 				for range 10 {
-					time.Sleep(time.Minute)
+					w.RunFor(time.Minute)
 					cb.Add(100)
 				}
-				time.Sleep(10 * time.Minute)
-				w.net.Heal()
+				w.RunFor(10 * time.Minute)
+				w.hosts.Heal()
 				if down > 0 {
 					w.start(a)
 				}
-				time.Sleep(2 * time.Minute)
+				w.RunFor(2 * time.Minute)
 				if got := cb.Value(); got != 1000 {
 					w.Errorf("the counter is %d, but 1000 were added after the deletion", got)
 				}
@@ -334,7 +335,7 @@ func TestReuseAfterOldDeletion(t *testing.T) {
 			a.delete(k)
 		}
 		w.stop(old)
-		time.Sleep(7 * time.Minute)
+		w.RunFor(7 * time.Minute)
 		a.put(keys[0])
 		w.check(a.Put(w.Context(), keys[1], nil, &gossip.WriteOptions{TTL: time.Hour}))
 		w.check(a.Put(w.Context(), keys[2], nil, &gossip.WriteOptions{TTL: time.Hour, Version: time.Now()}))
@@ -342,7 +343,7 @@ func TestReuseAfterOldDeletion(t *testing.T) {
 		w.check(err)
 		w.stop(b)
 		w.start(old, b)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		for _, p := range []*pod{a, b, old} {
 			p.wantServing(keys...)
 		}

@@ -1,31 +1,36 @@
 package deletiontest
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 // settling is enough time for a member that has returned to end its absence, and for all nodes to clear their marks.
 const settling = 3 * time.Minute
 
-// turnOver begins n sessions, and deletes the oldest ones so that no more than the given number are live.
-func (p *pod) turnOver(n, live int) {
-	w := p.w
-	w.Helper()
-	value, opts := make([]byte, 100), &gossip.WriteOptions{NoWait: true}
-	for range n {
-		w.check(p.Put(w.Context(), session(w.sessions), value, opts))
-		if w.sessions >= live {
-			w.check(p.Delete(w.Context(), session(w.sessions-live), opts))
+// turnOver begins more sessions on n, and deletes the oldest ones so that no more than the given number are live. It returns the number of
+// sessions that have then begun.
+func turnOver(t nodetest.T, n *grapevine.Node, begun, more, live int) int {
+	ctx, value, opts := context.Background(), make([]byte, 100), &gossip.WriteOptions{NoWait: true}
+	for i := begun; i < begun+more; i++ {
+		err := n.Put(ctx, session(i), value, opts)
+		if err == nil && i >= live {
+			err = n.Delete(ctx, session(i-live), opts)
 		}
-		w.sessions++
+		if err != nil {
+			t.Fatal(err)
+		}
 	}
-	w.check(p.Sync(w.Context()))
+	nodetest.Must(t, n.Sync(ctx))
+	return begun + more
 }
 
 func session(i int) string { return fmt.Sprintf("session:%012d", i) }
@@ -52,14 +57,19 @@ func (w *world) replace(pods ...*pod) (next []*pod) {
 	return next
 }
 
-// wantTombstones fails unless each of the pods holds the ordinary budget, and besides that at most the given number of tombstones.
+// checkTombstones returns an error unless n holds the ordinary budget, and besides that at most the given number of tombstones.
+func checkTombstones(n *grapevine.Node, exposed int) error {
+	if s := n.Status(); s.Tombstones < s.TombstonesLimit || s.Tombstones > s.TombstonesLimit+exposed || s.Retention != math.MaxInt64 {
+		return fmt.Errorf("%s holds %d tombstones and has a Retention of %v, want %d, up to %d exposed ones and no limit",
+			n.NodeName(n.GetNodeID()), s.Tombstones, s.Retention, s.TombstonesLimit, exposed)
+	}
+	return nil
+}
+
 func (w *world) wantTombstones(exposed int, pods ...*pod) {
 	w.Helper()
 	for _, p := range pods {
-		if s := p.Status(); s.Tombstones < s.TombstonesLimit || s.Tombstones > s.TombstonesLimit+exposed || s.Retention != math.MaxInt64 {
-			w.Errorf("%s holds %d tombstones and has a Retention of %v, want %d, up to %d exposed ones and no limit",
-				p.name, s.Tombstones, s.Retention, s.TombstonesLimit, exposed)
-		}
+		w.check(checkTombstones(p.Node, exposed))
 	}
 }
 
@@ -88,22 +98,22 @@ func TestDeploysLeaveNoTombstones(t *testing.T) {
 		{"a node without a disk crashes once", 3, false, func(w *world, day int, p []*pod) {
 			if day == 0 {
 				w.crash(p[1])
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				w.start(p[1])
 			}
 			w.restart(p...)
 		}, 2 * budget},
 		{"a partition heals", 3, false, func(w *world, _ int, p []*pod) {
 			w.isolate(p[1])
-			time.Sleep(time.Minute)
-			w.net.Heal()
+			w.RunFor(time.Minute)
+			w.hosts.Heal()
 		}, 0},
 		{"a disk is gone for good", 3, true, func(w *world, day int, p []*pod) {
 			if day == 0 {
 				gone := w.pod("gone")
 				w.start(gone)
 				w.stop(gone)
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 			}
 			w.restart(p...)
 		}, 2 * budget}, // the sessions of the first day, and those that are written just after the departure
@@ -119,14 +129,14 @@ func TestDeploysLeaveNoTombstones(t *testing.T) {
 					}
 				}
 				w.start(pods...)
-				time.Sleep(time.Minute)
-				pods[0].turnOver(budget, budget)
+				w.RunFor(time.Minute)
+				begun := turnOver(w, pods[0].Node, 0, budget, budget)
 				for day := range days {
-					time.Sleep(2 * time.Minute)
+					w.RunFor(2 * time.Minute)
 					tc.deploy(w, day, pods)
-					pods[0].turnOver(budget, budget)
+					begun = turnOver(w, pods[0].Node, begun, budget, budget)
 				}
-				time.Sleep(2 * settling)
+				w.RunFor(2 * settling)
 				w.wantTombstones(tc.exposed, pods...)
 			})
 		})
@@ -141,7 +151,7 @@ func TestAbsenceLastsUntilReturn(t *testing.T) {
 		c.configure = func(c *gossip.Config) { c.Resolvers = nil }
 		w.start(c)
 		c.configure = nil
-		time.Sleep(settling)
+		w.RunFor(settling)
 		c.wantServing(revoked)
 	}
 	for _, tc := range []struct {
@@ -156,7 +166,7 @@ func TestAbsenceLastsUntilReturn(t *testing.T) {
 			w.startTogether(time.Second, p...)
 		}},
 		{name: "the others are replaced after its descriptor is collected", before: func(w *world, p []*pod, _ *pod) {
-			time.Sleep(2 * shortDay)
+			w.RunFor(2 * shortDay)
 			for i := range p {
 				next := w.pod(fmt.Sprint("new-", i))
 				w.start(next)
@@ -166,29 +176,29 @@ func TestAbsenceLastsUntilReturn(t *testing.T) {
 		}, exposed: 1},
 		{name: "the key is overwritten, and the others restart", before: func(w *world, p []*pod, _ *pod) {
 			p[0].put(revoked)
-			time.Sleep(settling)
+			w.RunFor(settling)
 			w.restart(p...)
 		}},
 		{name: "another member leaves and returns", after: func(w *world, p []*pod, _ *pod) { w.restart(p[1]) }},
 		{name: "it is ready but cut off", after: func(w *world, _ []*pod, c *pod) {
 			cutOff(w, c)
 			w.stop(c)
-			w.net.Heal()
+			w.hosts.Heal()
 		}},
 		{name: "it cannot store the deletion", after: func(w *world, _ []*pod, c *pod) {
 			cutOff(w, c)
-			c.disk.isReadOnly.Store(true)
-			w.net.Heal()
-			time.Sleep(2 * settling)
+			defer c.breakDisk()()
+			w.hosts.Heal()
+			w.RunFor(2 * settling)
 			w.wantDeleted(c)
 			w.crash(c)
 		}},
 		{name: "its name returns with an empty disk", after: func(w *world, _ []*pod, c *pod) {
 			old := c.disk
-			c.disk = &disk{values: map[string][]byte{}}
+			c.disk = new(storage.Memory)
 			w.start(c)
 			w.restart(c)
-			time.Sleep(2 * settling)
+			w.RunFor(2 * settling)
 			w.crash(c)
 			c.disk = old
 		}, exposed: 1},
@@ -196,7 +206,7 @@ func TestAbsenceLastsUntilReturn(t *testing.T) {
 			old := c.disk
 			c.disk = nil
 			w.start(c)
-			time.Sleep(settling)
+			w.RunFor(settling)
 			w.stop(c)
 			c.disk = old
 		}, exposed: 1},
@@ -205,25 +215,25 @@ func TestAbsenceLastsUntilReturn(t *testing.T) {
 			inWorld(t, func(c *gossip.Config) { smallBudget(c); c.Timers.TombstoneTTL = shortDay }, func(w *world) {
 				p, c := []*pod{w.pod("a"), w.pod("b")}, w.pod("c")
 				w.start(p[0], p[1], c)
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				p[0].put(revoked)
 				w.stop(c)
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				if tc.before != nil {
 					tc.before(w, p, c)
-					time.Sleep(settling)
+					w.RunFor(settling)
 				}
 				p[0].delete(revoked)
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				p[0].overflow()
 				if tc.after != nil {
 					tc.after(w, p, c)
-					time.Sleep(settling)
+					w.RunFor(settling)
 				}
 				w.start(c)
 				w.wantDeleted(append(p, c)...)
 				p[0].overflow()
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				w.wantTombstones(tc.exposed, append(p, c)...)
 			})
 		})
@@ -235,22 +245,22 @@ func TestCutOffNodeWithoutDiskStaysAbsent(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		a, b, c := w.diskless("a"), w.diskless("b"), w.diskless("c")
 		w.start(a, b, c)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		a.put(revoked)
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		w.isolate(c)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		w.seeds = []string{"a", "b"}
 		p := w.replace(a)
 		w.seeds = []string{"b", p[0].name, "c"}
 		w.restart(b)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		b.delete(revoked)
 		b.overflow()
-		time.Sleep(settling)
-		w.net.Heal()
+		w.RunFor(settling)
+		w.hosts.Heal()
 		w.wantDeleted(p[0], b)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		if c.has(revoked) {
 			w.Error("c shows the deleted key")
 		}
@@ -262,17 +272,17 @@ func TestAbsenceWithoutWitness(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		a, b, c := w.pod("a"), w.diskless("b"), w.pod("c")
 		w.start(a, b)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		a.put(revoked)
 		w.stop(a)
 		w.start(c)
 		w.stop(c)
 		w.crash(b)
 		w.start(a, b)
-		time.Sleep(2 * settling)
+		w.RunFor(2 * settling)
 		a.delete(revoked)
 		a.overflow()
-		time.Sleep(settling)
+		w.RunFor(settling)
 		w.start(c)
 		w.wantDeleted(a, b, c)
 	})
@@ -284,14 +294,16 @@ func TestAbsenceWhileClocksAreBehind(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		a, c := w.pod("a"), w.pod("c")
 		w.start(a, c)
-		time.Sleep(behind)
+		w.RunFor(behind)
 		a.put(revoked)
 		w.stop(c, a)
-		a.skew, c.skew = -behind, -behind
+		a.setSkew(-behind)
+		c.setSkew(-behind)
 		w.startTogether(time.Second, a, c)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		w.stop(c, a)
-		a.skew, c.skew = 0, 0
+		a.setSkew(0)
+		c.setSkew(0)
 		w.start(a)
 		w.deleteAndReturn(a, c)
 	})
@@ -300,9 +312,9 @@ func TestAbsenceWhileClocksAreBehind(t *testing.T) {
 // deleteAndReturn makes p delete the revoked key and evict all ordinary tombstones. It then starts absent, which must not bring the key back.
 func (w *world) deleteAndReturn(p, absent *pod) {
 	w.Helper()
-	time.Sleep(settling)
+	w.RunFor(settling)
 	p.delete(revoked)
-	time.Sleep(time.Minute)
+	w.RunFor(time.Minute)
 	p.overflow()
 	w.start(absent)
 	w.wantDeleted(p, absent)
@@ -315,17 +327,17 @@ func TestReplacedProcessIsStillRunning(t *testing.T) {
 		old.configure = func(c *gossip.Config) { c.NodeID = 7 }
 		next.configure = old.configure
 		w.start(a, old)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		a.put(revoked)
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		w.isolate(old)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		w.start(next)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		a.delete(revoked)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		a.overflow()
-		w.net.Heal()
+		w.hosts.Heal()
 		w.wantDeleted(a)
 	})
 }
@@ -335,15 +347,15 @@ func TestAbsenceBehindPartition(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		a, b, c := w.pod("a"), w.diskless("b"), w.pod("c")
 		w.start(a, b)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		a.put(revoked)
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		w.isolate(a)
 		w.start(c)
 		c.wantServing(revoked)
 		w.stop(c)
 		w.crash(b)
-		w.net.Heal()
+		w.hosts.Heal()
 		w.start(b)
 		w.deleteAndReturn(a, c)
 	})
@@ -358,12 +370,12 @@ func TestRunOnAnotherDiskStaysAbsent(t *testing.T) {
 			sameID := func(c *gossip.Config) { c.NodeID = 7 }
 			first.configure, second.configure = sameID, sameID
 			w.start(a, first)
-			time.Sleep(settling)
+			w.RunFor(settling)
 			w.stop(first)
 			w.start(second)
-			time.Sleep(settling)
+			w.RunFor(settling)
 			a.put(revoked)
-			time.Sleep(5 * time.Second)
+			w.RunFor(5 * time.Second)
 			w.stop(second)
 
 			if isCutOff {
@@ -371,15 +383,15 @@ func TestRunOnAnotherDiskStaysAbsent(t *testing.T) {
 				first.configure = func(c *gossip.Config) { c.NodeID, c.Resolvers = 7, nil }
 			}
 			w.start(first)
-			time.Sleep(5 * time.Second)
+			w.RunFor(5 * time.Second)
 			w.stop(first)
 			first.configure = sameID
-			w.net.Heal()
+			w.hosts.Heal()
 			w.start(first)
-			time.Sleep(settling)
+			w.RunFor(settling)
 
 			a.delete(revoked)
-			time.Sleep(time.Minute)
+			w.RunFor(time.Minute)
 			a.overflow()
 			w.stop(first)
 			w.start(second)
@@ -396,24 +408,24 @@ func TestRunWithALaterClockStaysAbsent(t *testing.T) {
 		sameID := func(c *gossip.Config) { c.NodeID = 7 }
 		first.configure, second.configure = sameID, sameID
 		w.start(a, first)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		w.stop(first)
 		w.start(second)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		a.put(revoked)
-		time.Sleep(5 * time.Second)
+		w.RunFor(5 * time.Second)
 		w.stop(second)
 
-		first.configure = func(c *gossip.Config) { c.NodeID, c.Clock = 7, nodetest.AheadClock{By: -time.Hour} }
+		first.setSkew(-time.Hour)
 		w.start(first)
-		time.Sleep(settling)
+		w.RunFor(settling)
 		w.stop(first)
-		first.configure = sameID
+		first.setSkew(0)
 		w.start(first)
-		time.Sleep(settling)
+		w.RunFor(settling)
 
 		a.delete(revoked)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		a.overflow()
 		w.stop(first)
 		w.start(second)

@@ -56,7 +56,7 @@ func TestExposed(t *testing.T) {
 		"the same, then all others restart": func(l *life, p []*pod) {
 			l.crash(p[2])
 			l.remove(p[0], key)
-			time.Sleep(2 * time.Minute)
+			l.RunFor(2 * time.Minute)
 			l.crash(p[:2]...)
 			l.parallel(p[:2]...)
 		},
@@ -64,7 +64,7 @@ func TestExposed(t *testing.T) {
 			l.crash(p[2])
 			l.remove(p[0], key)
 			for i := range 2 {
-				time.Sleep(2 * time.Minute)
+				l.RunFor(2 * time.Minute)
 				next := l.add(fmt.Sprint("pod-", i))[0]
 				l.ordered(next)
 				l.stop(p[i])
@@ -76,43 +76,43 @@ func TestExposed(t *testing.T) {
 			l.check(p[0].Delete(l.Context(), key, &gossip.WriteOptions{Stored: true}))
 			l.dead = append(l.dead, key)
 			l.crash(p...)
-			l.net.Heal()
-			time.Sleep(time.Hour)
+			l.hosts.Heal()
+			l.RunFor(time.Hour)
 			l.parallel(p[:2]...)
 		},
 		"overwritten, deleted and written again": func(l *life, p []*pod) {
 			l.stop(p[2])
 			for _, f := range []func(){func() { p[0].put(key) }, func() { p[1].delete(key) }, func() { p[0].put(key) }} {
-				time.Sleep(time.Minute)
+				l.RunFor(time.Minute)
 				f()
 			}
-			time.Sleep(time.Minute)
+			l.RunFor(time.Minute)
 			l.remove(p[1], key)
 		},
 		"replaced by a value that expires": func(l *life, p []*pod) {
 			l.stop(p[2])
-			time.Sleep(time.Minute)
+			l.RunFor(time.Minute)
 			l.check(p[0].Put(l.Context(), key, nil, &gossip.WriteOptions{TTL: time.Minute}))
 			l.dead = append(l.dead, key)
 		},
 		"departure on the other side of a split": func(l *life, p []*pod) {
 			l.isolate(p[1:]...)
-			time.Sleep(2 * time.Minute)
+			l.RunFor(2 * time.Minute)
 			p[1].put("job:other")
 			l.stop(p[2])
-			time.Sleep(2 * time.Minute)
-			l.net.Heal()
-			time.Sleep(3 * time.Minute)
+			l.RunFor(2 * time.Minute)
+			l.hosts.Heal()
+			l.RunFor(3 * time.Minute)
 			l.remove(p[0], "job:other")
 		},
 	} {
 		live(t, name, agedBudget, func(l *life) {
 			p := l.found("a", "b", "c")
-			time.Sleep(2 * time.Minute)
+			l.RunFor(2 * time.Minute)
 			p[0].put(key)
-			time.Sleep(2 * time.Minute)
+			l.RunFor(2 * time.Minute)
 			body(l, p)
-			time.Sleep(2 * time.Minute)
+			l.RunFor(2 * time.Minute)
 			l.work(p[0], 300, 3*shortDay)
 			l.ordered(p[2])
 		})
@@ -122,7 +122,7 @@ func TestExposed(t *testing.T) {
 		laptop := l.add("laptop")[0]
 		laptop.configure = func(c *gossip.Config) { c.DialOnly = true }
 		l.ordered(laptop)
-		time.Sleep(2 * time.Minute)
+		l.RunFor(2 * time.Minute)
 		l.work(p[0], 10, time.Second)
 		l.crash(laptop)
 		l.work(p[0], 300, 3*shortDay)
@@ -150,12 +150,12 @@ func TestBackup(t *testing.T) {
 				l.remove(p[0], key)
 			}
 			l.pending = nil
-			time.Sleep(2 * time.Minute)
+			l.RunFor(2 * time.Minute)
 			for i := range 20 {
 				p[0].put(fmt.Sprint("flag:", i))
 			}
-			time.Sleep(time.Minute)
-			backup := p[2].disk.clone()
+			l.RunFor(time.Minute)
+			backup := p[2].backup()
 			for i := range 20 {
 				l.remove(p[0], fmt.Sprint("flag:", i))
 			}
@@ -176,11 +176,11 @@ func TestBackupInBusyPrefix(t *testing.T) {
 		live(t, fmt.Sprint("after ", days, " daily deploys"), agedBudget, func(l *life) {
 			p := l.found("a", "b", "c")
 			l.deployDaily(p, days, 30, false)
-			time.Sleep(2 * time.Minute)
+			l.RunFor(2 * time.Minute)
 			l.work(p[0], 10, time.Second)
-			backup := p[2].disk.clone()
+			backup := p[2].backup()
 			l.work(p[0], 80, 3*shortDay)
-			time.Sleep(2 * shortDay)
+			l.RunFor(2 * shortDay)
 			l.stop(p[2])
 			p[2].disk = backup
 			l.ordered(p[2])

@@ -60,11 +60,11 @@ func deadRecords() []deadRecord {
 		name:     "expired",
 		isCostly: true,
 		end:      func(p *pod) { p.write(imported, &gossip.WriteOptions{TTL: time.Minute}) },
-		forget:   func(*pod) { time.Sleep(day + 5*time.Minute) },
+		forget:   func(p *pod) { p.w.RunFor(day + 5*time.Minute) },
 	}
 	if testing.Short() {
 		expiry.configure = func(c *gossip.Config) { c.Timers.TombstoneTTL = 4 * time.Minute }
-		expiry.forget = func(*pod) { time.Sleep(6 * time.Minute) }
+		expiry.forget = func(p *pod) { p.w.RunFor(6 * time.Minute) }
 	}
 	return []deadRecord{
 		expiry,
@@ -74,7 +74,7 @@ func deadRecords() []deadRecord {
 				p.write(imported, &gossip.WriteOptions{Ephemeral: true})
 				p.delete(imported)
 			},
-			forget: func(*pod) { time.Sleep(2 * time.Minute) },
+			forget: func(p *pod) { p.w.RunFor(2 * time.Minute) },
 		},
 		{name: "evicted", configure: smallBudget, end: deleteKey, forget: (*pod).overflow, isEvicted: true},
 		{
@@ -86,7 +86,7 @@ func deadRecords() []deadRecord {
 					key := fmt.Sprintf("token:%0900d", i)
 					p.put(key)
 					p.delete(key)
-					time.Sleep(10 * time.Millisecond)
+					p.w.RunFor(10 * time.Millisecond)
 				}
 			},
 			isEvicted: true,
@@ -111,7 +111,7 @@ func TestForgottenRecordSparesVersionedWrite(t *testing.T) {
 		{name: "crash", run: func(w *world, writer, other *pod, forget func(*pod)) {
 			forget(writer)
 			writer.put(valid) // the store learns of an eviction with its next write
-			time.Sleep(3 * time.Second)
+			w.RunFor(3 * time.Second)
 			w.crash(other)
 			writer.importKey()
 			w.start(other)
@@ -155,12 +155,12 @@ func TestForgottenRecordSparesVersionedWrite(t *testing.T) {
 					writer, other := w.pod("writer"), w.pod("other")
 					w.start(writer, other)
 					writer.putBallast()
-					time.Sleep(time.Minute) // the deletions that follow a start are exposed
+					w.RunFor(time.Minute) // the deletions that follow a start are exposed
 					dead.end(writer)
-					time.Sleep(3 * time.Second)
+					w.RunFor(3 * time.Second)
 
 					h.run(w, writer, other, dead.forget)
-					time.Sleep(time.Minute)
+					w.RunFor(time.Minute)
 					writer.wantServing(imported)
 					other.wantServing(imported)
 				})
@@ -179,7 +179,7 @@ func TestAbsentNodeStillHoldsItsTombstone(t *testing.T) {
 				w.start(writer, other)
 				writer.write(revoked, oldVersion())
 				writer.delete(revoked)
-				time.Sleep(3 * time.Second)
+				w.RunFor(3 * time.Second)
 				if absence == "down" {
 					w.stop(other)
 				} else {
@@ -193,11 +193,11 @@ func TestAbsentNodeStillHoldsItsTombstone(t *testing.T) {
 				writer.write(revoked, oldVersion())
 				writer.wantServing(revoked)
 
-				w.net.Heal()
+				w.hosts.Heal()
 				if absence == "down" {
 					w.start(other)
 				}
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				w.wantDeleted(writer, other)
 			})
 		})
@@ -210,11 +210,12 @@ func TestOverdueRecordStillRemovesReplacedValue(t *testing.T) {
 		t.Run(fmt.Sprint("versioned=", isVersioned), func(t *testing.T) {
 			inWorld(t, nil, func(w *world) {
 				stale, deleter := w.pod("stale"), w.pod("deleter")
-				stale.skew = 200 * time.Millisecond // too little to be corrected, so the value seems to outlive the tombstone
+				const skew = 200 * time.Millisecond // too little to be corrected, so the value seems to outlive the tombstone
+				stale.setSkew(skew)
 				w.start(stale, deleter)
 				opts := &gossip.WriteOptions{TTL: time.Hour}
 				if isVersioned {
-					opts.Version = time.Now().Add(stale.skew)
+					opts.Version = time.Now().Add(skew)
 				}
 				stale.write(revoked, opts)
 				w.stop(stale)
@@ -222,7 +223,7 @@ func TestOverdueRecordStillRemovesReplacedValue(t *testing.T) {
 				deleter.delete(revoked)
 				w.stop(deleter)
 
-				deleter.skew = 7 * day
+				deleter.setSkew(7 * day)
 				w.start(deleter, stale)
 				w.wantDeleted(stale, deleter)
 			})
@@ -241,13 +242,13 @@ func TestLowerByteLimitKeepsStoredTombstones(t *testing.T) {
 				key := fmt.Sprint("job:", i)
 				p.put(key)
 				p.delete(key)
-				time.Sleep(time.Millisecond)
+				p.w.RunFor(time.Millisecond)
 			}
 		},
 		"after a retention has ended": func(p *pod) {
 			p.write("lease", &gossip.WriteOptions{TTL: time.Minute})
 			p.write("lease", &gossip.WriteOptions{TTL: time.Second})
-			time.Sleep(2 * time.Minute)
+			p.w.RunFor(2 * time.Minute)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -257,14 +258,14 @@ func TestLowerByteLimitKeepsStoredTombstones(t *testing.T) {
 					c.Limits.Bytes, c.Limits.Key, c.Limits.Value, c.Limits.Tombstones = bytes, 2<<10, 32<<10, 3*tokens
 				}
 				w.start(p)
-				time.Sleep(time.Minute) // the deletions that follow a start are exposed
+				w.RunFor(time.Minute) // the deletions that follow a start are exposed
 				for i := range tokens {
 					p.put(token(i))
 					p.delete(token(i))
 				}
-				time.Sleep(time.Second)
+				w.RunFor(time.Second)
 				forget(p)
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				p.put(valid)
 				w.stop(p)
 

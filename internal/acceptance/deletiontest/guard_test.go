@@ -20,8 +20,8 @@ func TestSingleNode(t *testing.T) {
 		for _, skew := range []time.Duration{0, 365 * day, -365 * day, 0} {
 			a.overflow()
 			w.stop(a)
-			time.Sleep(40 * day)
-			a.skew = skew
+			w.RunFor(40 * day)
+			a.setSkew(skew)
 			w.start(a)
 			a.wantServing(valid)
 			w.wantDeleted(a)
@@ -44,7 +44,7 @@ func TestWholeClusterOffForAMonth(t *testing.T) {
 					} else {
 						w.crash(pods...)
 					}
-					time.Sleep(40 * day)
+					w.RunFor(40 * day)
 					blank := w.pod("blank")
 					w.startTogether(time.Second, pods[order[0]], blank, pods[order[1]], pods[order[2]])
 					w.wantDeleted(pods...)
@@ -65,7 +65,7 @@ func TestLastNodeWithADiskStartsAlone(t *testing.T) {
 		a.put(valid)
 		w.stop(b, a, c)
 		w.start(a)
-		time.Sleep(2 * time.Minute)
+		w.RunFor(2 * time.Minute)
 		a.wantServing(valid)
 	})
 }
@@ -116,8 +116,8 @@ func TestNewNodeGetsOldEntries(t *testing.T) {
 		c.setup = (*grapevine.Node).Bootstrap
 		w.start(c)
 		c.overflow()
-		w.net.Heal()
-		time.Sleep(3 * time.Minute)
+		w.hosts.Heal()
+		w.RunFor(3 * time.Minute)
 		for _, p := range []*pod{a, b, c} {
 			p.wantServing(valid)
 		}
@@ -133,7 +133,7 @@ func TestLastCopyIsKept(t *testing.T) {
 				w.start(a, b)
 				b.put(valid)
 				w.stop(a, b)
-				time.Sleep(40 * day)
+				w.RunFor(40 * day)
 				w.start(b)
 				if evicts {
 					b.overflow()
@@ -154,8 +154,8 @@ func TestWriteThatOnlyOneDiskHas(t *testing.T) {
 		w.isolate(b)
 		w.check(b.Put(w.Context(), valid, []byte("v"), &gossip.WriteOptions{Stored: true}))
 		w.crash(b)
-		w.net.Heal()
-		time.Sleep(time.Hour)
+		w.hosts.Heal()
+		w.RunFor(time.Hour)
 		w.start(b)
 		a.wantServing(valid)
 		b.wantServing(valid)
@@ -168,14 +168,14 @@ func TestSplitWithNewEntriesHeals(t *testing.T) {
 		pods := []*pod{w.pod("a"), w.pod("b"), w.pod("c"), w.pod("d")}
 		w.start(pods...)
 		pods[0].put(valid)
-		time.Sleep(5 * time.Second)
+		w.RunFor(5 * time.Second)
 		w.isolate(pods[2:]...)
 		pods[0].put("token:left")
 		pods[2].put("token:right")
 		pods[1].overflow()
 		pods[3].overflow()
-		w.net.Heal()
-		time.Sleep(3 * time.Minute)
+		w.hosts.Heal()
+		w.RunFor(3 * time.Minute)
 		for _, p := range pods {
 			p.wantServing(valid, "token:left", "token:right")
 		}
@@ -208,12 +208,12 @@ func TestLimitIsRaised(t *testing.T) {
 			keys = append(keys, fmt.Sprint("token:kept-", i))
 		}
 		a.put(keys...)
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		a.overflow()
 		w.stop(b)
 		b.configure = nil
 		w.start(b)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		b.wantServing(keys...)
 	})
 }
@@ -227,7 +227,7 @@ func TestNodesPersistDifferentPrefixes(t *testing.T) {
 		a.overflow()
 		w.stop(b, a)
 		w.startTogether(time.Second, a, b)
-		time.Sleep(2 * time.Minute)
+		w.RunFor(2 * time.Minute)
 		a.wantServing(valid, "flag:pay")
 		b.wantServing(valid, "flag:pay")
 	})
@@ -244,7 +244,7 @@ func TestDeletedKeyCanBeWrittenAgain(t *testing.T) {
 		a.overflow()
 		b.put("token:plain")
 		w.check(b.Put(w.Context(), "token:versioned", []byte("v"), &gossip.WriteOptions{Version: time.Now()}))
-		time.Sleep(10 * time.Second)
+		w.RunFor(10 * time.Second)
 		a.wantServing("token:imported", "token:plain", "token:versioned")
 		b.wantServing("token:imported", "token:plain", "token:versioned")
 	})

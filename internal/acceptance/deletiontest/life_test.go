@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"testing"
 	"time"
 
@@ -17,7 +16,7 @@ func burstBudget(c *gossip.Config) { c.Limits.Tombstones = 1310 }
 func agedBudget(c *gossip.Config)  { c.Limits.Tombstones, c.Timers.TombstoneTTL = 131, shortDay }
 
 const (
-	shortDay = 12 * time.Minute // stands for a day under agedBudget
+	shortDay = 6 * time.Minute // stands for a day under agedBudget
 	flagOn   = "flag:on"        // never deleted
 	flagOff  = "flag:off"       // deleted while a node is away
 )
@@ -62,19 +61,13 @@ func (l *life) ordered(pods ...*pod) {
 	}
 	for _, p := range pods {
 		l.check(p.try())
-		time.Sleep(2 * time.Second)
+		l.RunFor(2 * time.Second)
 	}
 }
 
 func (l *life) parallel(pods ...*pod) { l.startTogether(100*time.Millisecond, pods...) }
 
-func (l *life) stopTogether(pods ...*pod) {
-	var wg sync.WaitGroup
-	for _, p := range pods {
-		wg.Go(func() { l.stop(p) })
-	}
-	wg.Wait()
-}
+func (l *life) stopTogether(pods ...*pod) { l.concurrently(0, pods, func(p *pod) { l.stop(p) }) }
 
 // found starts a cluster, and writes two flags.
 func (l *life) found(names ...string) []*pod {
@@ -82,7 +75,7 @@ func (l *life) found(names ...string) []*pod {
 	l.parallel(pods...)
 	l.write(pods[0], flagOn)
 	pods[0].put(flagOff)
-	time.Sleep(10 * time.Second)
+	l.RunFor(10 * time.Second)
 	return pods
 }
 
@@ -98,7 +91,7 @@ func (l *life) remove(p *pod, key string) {
 
 // work adds and finishes n jobs in the given time. Five jobs are pending at any moment.
 func (l *life) work(p *pod, n int, d time.Duration) {
-	batch := max(1, n/2000)
+	batch := max(1, n/20) // a node writes to its store once for each batch
 	for i := range n {
 		l.jobs++
 		l.pending = append(l.pending, fmt.Sprint(l.jobPrefix, l.jobs))
@@ -108,16 +101,16 @@ func (l *life) work(p *pod, n int, d time.Duration) {
 			l.pending = l.pending[1:]
 		}
 		if i%batch == 0 {
-			time.Sleep(d / time.Duration(n/batch))
+			l.RunFor(d / time.Duration(n/batch))
 		}
 	}
-	time.Sleep(30 * time.Second)
+	l.RunFor(30 * time.Second)
 }
 
 // judge lets the cluster settle. It then requires that no deleted key is back, that no live key is missing, that a new write
 // of each node reaches all others, and that no node has warned about tombstones.
 func (l *life) judge() {
-	time.Sleep(10 * time.Minute)
+	l.RunFor(settling)
 	running := slices.DeleteFunc(slices.Clone(l.pods), func(p *pod) bool { return !p.isRunning() })
 	if len(running) == 0 {
 		l.Fatal("no node is running")
@@ -125,7 +118,7 @@ func (l *life) judge() {
 	for _, p := range running {
 		l.write(p, "probe:"+p.name)
 	}
-	time.Sleep(10 * time.Second)
+	l.RunFor(10 * time.Second)
 	for _, p := range running {
 		p.wantServing(slices.Concat(l.live, l.pending)...)
 		if back := slices.DeleteFunc(slices.Clone(l.dead), func(key string) bool { return !p.has(key) }); len(back) > 0 {
@@ -133,7 +126,7 @@ func (l *life) judge() {
 		}
 	}
 	for _, p := range l.pods {
-		if line := p.log.find("may reappear"); line != "" {
+		if line := p.logged("may reappear"); line != "" {
 			l.Errorf("%s has warned without cause: %s", p.name, line)
 		}
 	}

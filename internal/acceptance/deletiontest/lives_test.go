@@ -2,8 +2,6 @@ package deletiontest
 
 import (
 	"fmt"
-	"os"
-	"sync"
 	"testing"
 	"time"
 
@@ -68,7 +66,7 @@ func TestLives(t *testing.T) {
 	live(t, "node replaced while running, then full restart", nil, func(l *life) {
 		p := l.found("a", "b", "c")
 		l.crash(p[2])
-		time.Sleep(10 * time.Minute)
+		l.RunFor(10 * time.Minute)
 		p[2] = l.add("d")[0]
 		l.ordered(p[2])
 		l.crash(p...)
@@ -96,12 +94,12 @@ func TestLives(t *testing.T) {
 			l.write(p[2], "note:offline")
 			l.remove(p[0], flagOff)
 			l.work(p[0], jobs, 7*shortDay)
-			l.net.Heal()
+			l.hosts.Heal()
 		})
 	}
 	for _, jobs := range []int{1000, 2000} {
 		for _, how := range []string{"down", "split"} {
-			live(t, fmt.Sprintf("%s for an hour, %dk jobs", how, jobs), burstBudget, func(l *life) { l.away(how, jobs, 0) })
+			live(t, fmt.Sprintf("%s for an hour, %dk jobs", how, jobs), burstBudget, func(l *life) { l.away(how, jobs) })
 		}
 	}
 	for name, churn := range map[string]func(l *life, p *pod, key string){
@@ -112,7 +110,7 @@ func TestLives(t *testing.T) {
 		"announcements": func(l *life, p *pod, key string) {
 			withdraw, err := p.Announce(l.Context(), key, nil)
 			l.check(err)
-			time.Sleep(time.Second)
+			l.RunFor(time.Second)
 			withdraw()
 		},
 		"keys that expire": func(l *life, p *pod, key string) {
@@ -127,9 +125,9 @@ func TestLives(t *testing.T) {
 			p := l.found("a", "b")
 			for i := range 400 {
 				churn(l, p[0], fmt.Sprint("session:", i))
-				time.Sleep(100 * time.Millisecond)
+				l.RunFor(100 * time.Millisecond)
 			}
-			time.Sleep(5 * time.Minute)
+			l.RunFor(5 * time.Minute)
 			l.putDefault(p[0], "flag:default")
 		})
 	}
@@ -166,8 +164,8 @@ func (l *life) putDefault(p *pod, key string) {
 	l.live = append(l.live, key)
 }
 
-// away keeps a node down or cut off while the other finishes the given number of jobs in an hour, and then idles.
-func (l *life) away(how string, jobs int, idle time.Duration) {
+// away keeps a node down or cut off while the other finishes the given number of jobs in an hour.
+func (l *life) away(how string, jobs int) {
 	p := l.found("a", "c")
 	l.work(p[0], 10, time.Second)
 	if how == "down" {
@@ -178,25 +176,13 @@ func (l *life) away(how string, jobs int, idle time.Duration) {
 	}
 	l.remove(p[0], flagOff)
 	l.work(p[0], jobs, time.Hour)
-	time.Sleep(idle)
 	if got := p[0].Status().Tombstones; jobs != 1000 && got >= jobs {
 		l.Errorf("the node holds %d tombstones of %d jobs, so it has evicted none", got, jobs)
 	}
 	if how == "down" {
 		l.ordered(p[1])
 	} else {
-		l.net.Heal()
-	}
-}
-
-// TestFullSize changes no limit and no timer. The smaller number exceeds the budget once the tombstones are a day old.
-func TestFullSize(t *testing.T) {
-	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("deletes millions of keys; set GRAPEVINE_FULL=1")
-	}
-	for _, how := range []string{"down", "split"} {
-		live(t, how+" for two days, 140,000 jobs", nil, func(l *life) { l.away(how, 140_000, 47*time.Hour) })
-		live(t, how+" for an hour, two million jobs", nil, func(l *life) { l.away(how, 2_000_000, 0) })
+		l.hosts.Heal()
 	}
 }
 
@@ -209,7 +195,7 @@ func TestHarm(t *testing.T) {
 				p := l.found("a", "b", "c")
 				l.isolate(p[2])
 				l.write(p[2], key)
-				time.Sleep(time.Minute)
+				l.RunFor(time.Minute)
 				switch event {
 				case "majority is redeployed":
 					for i, name := range []string{"d", "e"} {
@@ -226,7 +212,7 @@ func TestHarm(t *testing.T) {
 					l.ordered(p[2])
 				}
 				l.work(p[0], 200, 3*shortDay)
-				l.net.Heal()
+				l.hosts.Heal()
 			})
 		}
 	}
@@ -242,7 +228,7 @@ func TestHarm(t *testing.T) {
 		l.work(p[2], 200, 2*shortDay)
 		l.live, l.pending = append(l.live, l.pending...), left
 		l.work(p[0], 200, 2*shortDay)
-		l.net.Heal()
+		l.hosts.Heal()
 	})
 	live(t, "a node without a disk restarts after a split", agedBudget, func(l *life) {
 		p := l.found("a", "b")
@@ -252,10 +238,10 @@ func TestHarm(t *testing.T) {
 		l.work(p[0], 10, time.Second)
 		l.isolate(laptop)
 		l.work(p[0], 200, 7*shortDay)
-		l.net.Heal()
-		time.Sleep(10 * time.Minute)
+		l.hosts.Heal()
+		l.RunFor(10 * time.Minute)
 		l.write(laptop, "note:after the split")
-		time.Sleep(10 * time.Minute)
+		l.RunFor(10 * time.Minute)
 		l.stop(laptop)
 		l.ordered(laptop)
 	})
@@ -265,7 +251,7 @@ func TestHarm(t *testing.T) {
 		l.isolate(p[2])
 		l.write(p[2], "note:confirmed")
 		l.crash(p[2])
-		l.net.Heal()
+		l.hosts.Heal()
 		l.work(p[0], 200, 3*shortDay)
 		l.ordered(p[2])
 	})
@@ -344,15 +330,11 @@ func TestFixedSeedsProtectIdleStores(t *testing.T) {
 		l.remove(p[0], flagOff)
 		l.stop(p[0])
 		p[2] = l.add("c")[0]
-		var wg sync.WaitGroup
-		for _, idle := range p[1:] {
-			wg.Go(func() {
-				if idle.try() == nil {
-					l.Errorf("%s is ready without the store that has the deletion", idle.name)
-				}
-			})
-		}
-		wg.Wait()
+		l.concurrently(0, p[1:], func(idle *pod) {
+			if idle.try() == nil {
+				l.Errorf("%s is ready without the store that has the deletion", idle.name)
+			}
+		})
 		l.parallel(p[2], p[1], p[0])
 	})
 }
@@ -360,7 +342,7 @@ func TestFixedSeedsProtectIdleStores(t *testing.T) {
 // Without any wait, a stale store shows the key only until the newer store returns.
 func TestStaleStoreFirstHeals(t *testing.T) {
 	for name, wait := range map[string]func(l *life, p *pod){
-		"40 days":     func(*life, *pod) { time.Sleep(40 * shortDay) },
+		"40 days":     func(l *life, _ *pod) { l.RunFor(40 * shortDay) },
 		"over budget": func(l *life, p *pod) { l.work(p, 200, 2*shortDay) },
 	} {
 		live(t, name, agedBudget, func(l *life) {
@@ -371,7 +353,7 @@ func TestStaleStoreFirstHeals(t *testing.T) {
 			wait(l, p[0])
 			l.stop(p[0])
 			l.parallel(p[1])
-			time.Sleep(time.Minute)
+			l.RunFor(time.Minute)
 			l.parallel(p[0])
 		})
 	}

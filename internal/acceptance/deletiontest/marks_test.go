@@ -17,10 +17,10 @@ func TestDeletionOfUnseenKey(t *testing.T) {
 			w.start(a, b, c)
 			w.isolate(c)
 			c.put(revoked)
-			time.Sleep(5 * time.Minute)
+			w.RunFor(5 * time.Minute)
 			a.delete(revoked)
 			a.overflow()
-			w.net.Heal()
+			w.hosts.Heal()
 			w.wantDeleted(a, b)
 		})
 	})
@@ -44,7 +44,7 @@ func TestDeletedCountersCauseNoWarning(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		a := w.diskless("a")
 		w.start(a)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		var all []*counter.Counter
 		for i := range 9 * budget {
 			c, err := counter.New(a.Gossip, fmt.Sprint("upload", i))
@@ -52,16 +52,16 @@ func TestDeletedCountersCauseNoWarning(t *testing.T) {
 			c.Add(1)
 			all = append(all, c)
 		}
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		for _, c := range all {
 			c.Add(1)
 		}
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		for _, c := range all {
 			w.check(c.Delete(w.Context()))
-			time.Sleep(20 * time.Millisecond)
+			w.RunFor(20 * time.Millisecond)
 		}
-		time.Sleep(2 * time.Minute)
+		w.RunFor(2 * time.Minute)
 		if a.Stats().TombstonesEvicted > 0 {
 			w.Error("the node reports the eviction of tombstones that an absent node needs")
 		}
@@ -73,12 +73,12 @@ func TestVersionedJobsAreNotExposed(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		fresh, old := w.pod("fresh"), w.pod("old")
 		leaveBehind(w, fresh, old)
-		time.Sleep(10 * time.Minute)
+		w.RunFor(10 * time.Minute)
 		for i := range 10 * budget {
 			key := fmt.Sprint("token:", i)
 			w.check(fresh.Put(w.Context(), key, nil, &gossip.WriteOptions{Version: time.Now().Add(-time.Minute)}))
 			fresh.delete(key)
-			time.Sleep(time.Second)
+			w.RunFor(time.Second)
 		}
 		w.start(old)
 		w.wantDeleted(fresh, old)
@@ -100,14 +100,14 @@ func TestKindsOfDeparture(t *testing.T) {
 				}
 				w.start(a, b, c)
 				a.put(revoked)
-				time.Sleep(10 * time.Minute)
+				w.RunFor(10 * time.Minute)
 				id := c.GetNodeID()
 				switch how {
 				case "dial-only crash":
 					w.crash(c)
 				case "barred":
 					w.check(a.Bar(id, "test"))
-					time.Sleep(time.Second)
+					w.RunFor(time.Second)
 					c.close()
 				case "alone":
 					w.isolate(a)
@@ -121,7 +121,7 @@ func TestKindsOfDeparture(t *testing.T) {
 				for range 6 {
 					a.overflow()
 				}
-				w.net.Heal()
+				w.hosts.Heal()
 				if how == "barred" {
 					w.check(a.Unbar(id))
 				}
@@ -138,14 +138,14 @@ func TestKindsOfDeparture(t *testing.T) {
 func TestRepairAfterDeletionFromTheFuture(t *testing.T) {
 	inWorld(t, shortTTL, func(w *world) {
 		a := w.pod("a")
-		a.skew = 365 * day
+		a.setSkew(365 * day)
 		w.start(a)
 		a.put(valid)
 		a.delete(valid)
 		w.stop(a)
-		a.skew = 0
+		a.setSkew(0)
 		w.start(a)
-		time.Sleep(7 * time.Minute)
+		w.RunFor(7 * time.Minute)
 		w.check(a.Put(w.Context(), valid, []byte("v"), &gossip.WriteOptions{Version: time.Now(), Repair: true}))
 		a.wantServing(valid)
 	})
@@ -156,10 +156,10 @@ func TestDeletionsOfUnseenKeysLeaveRoom(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		fresh, old := w.pod("fresh"), w.pod("old")
 		leaveBehind(w, fresh, old)
-		time.Sleep(10 * time.Minute)
+		w.RunFor(10 * time.Minute)
 		for i := range 10 * budget {
 			fresh.delete(fmt.Sprint("token:", i))
-			time.Sleep(time.Second)
+			w.RunFor(time.Second)
 		}
 		w.start(old)
 		if w.wantDeleted(fresh, old); fresh.Stats().TombstonesEvicted > 0 {
@@ -175,7 +175,7 @@ func TestRepublishedValueIsExposed(t *testing.T) {
 		w.start(a, c, d)
 		w.stop(c, d)
 		w.isolate(a)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		c.configure = func(c *gossip.Config) { c.Resolvers = nil }
 		w.start(c)
 		w.seeds = []string{"c"}
@@ -183,17 +183,17 @@ func TestRepublishedValueIsExposed(t *testing.T) {
 		w.seeds, c.configure = nil, nil
 		c.put(revoked)
 		w.stop(c, d)
-		time.Sleep(5 * time.Minute)
-		w.net.Heal()
+		w.RunFor(5 * time.Minute)
+		w.hosts.Heal()
 		w.start(d)
-		time.Sleep(5 * time.Minute)
+		w.RunFor(5 * time.Minute)
 		a.wantServing(revoked)
 		a.delete(revoked)
 		a.overflow()
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		w.stop(d)
 		w.start(c)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		w.wantDeleted(a)
 	})
 }
@@ -205,20 +205,20 @@ func TestDeletionOfReusedKey(t *testing.T) {
 			inWorld(t, smallBudget, func(w *world) {
 				a, b, c := w.pod("a"), w.pod("b"), w.pod("c")
 				w.start(a, b, c)
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 				if how == "deleted" {
 					a.put(revoked)
 					a.delete(revoked)
 				} else {
 					w.check(a.Put(w.Context(), revoked, nil, &gossip.WriteOptions{TTL: time.Second}))
 				}
-				time.Sleep(5 * time.Minute)
+				w.RunFor(5 * time.Minute)
 				w.isolate(c)
 				c.put(revoked)
-				time.Sleep(5 * time.Minute)
+				w.RunFor(5 * time.Minute)
 				a.delete(revoked)
 				a.overflow()
-				w.net.Heal()
+				w.hosts.Heal()
 				w.wantDeleted(a, b)
 			})
 		})
@@ -230,11 +230,11 @@ func TestDeletionsOfUnseenKeysLeaveBytes(t *testing.T) {
 	inWorld(t, func(c *gossip.Config) { c.Limits.Bytes = 1 << 20 }, func(w *world) {
 		fresh, old := w.pod("fresh"), w.pod("old")
 		leaveBehind(w, fresh, old)
-		time.Sleep(10 * time.Minute)
+		w.RunFor(10 * time.Minute)
 		for i := range 12000 {
 			fresh.delete(fmt.Sprint("token:", i))
 			if i%20 == 0 {
-				time.Sleep(time.Second)
+				w.RunFor(time.Second)
 			}
 		}
 		w.start(old)
@@ -254,7 +254,7 @@ func TestReloadedVersionIsExposed(t *testing.T) {
 		w.stop(old, fresh)
 		w.start(fresh)
 		w.check(fresh.Put(w.Context(), revoked, nil, loaded))
-		time.Sleep(10 * time.Minute)
+		w.RunFor(10 * time.Minute)
 		fresh.delete(revoked)
 		fresh.overflow()
 		w.start(old)
@@ -272,7 +272,7 @@ func TestOwnRepublishedValue(t *testing.T) {
 					w.start(a, c, d)
 					w.stop(c, d)
 					w.isolate(a)
-					time.Sleep(time.Minute)
+					w.RunFor(time.Minute)
 					c.configure = func(c *gossip.Config) { c.Resolvers = nil }
 					w.start(c)
 					w.seeds = []string{"c"}
@@ -287,17 +287,17 @@ func TestOwnRepublishedValue(t *testing.T) {
 					}
 					w.check(d.Put(w.Context(), revoked, nil, opts))
 					w.stop(c, d)
-					time.Sleep(5 * time.Minute)
-					w.net.Heal()
+					w.RunFor(5 * time.Minute)
+					w.hosts.Heal()
 					w.start(d)
-					time.Sleep(5 * time.Minute)
+					w.RunFor(5 * time.Minute)
 					a.wantServing(revoked)
 					a.delete(revoked)
 					a.overflow()
-					time.Sleep(time.Minute)
+					w.RunFor(time.Minute)
 					w.stop(d)
 					w.start(c)
-					time.Sleep(time.Minute)
+					w.RunFor(time.Minute)
 					w.wantDeleted(a)
 				})
 			})
@@ -313,9 +313,9 @@ func TestJobsDeletedTwice(t *testing.T) {
 		a.put(revoked, valid)
 		w.stop(old)
 		w.isolate(b)
-		time.Sleep(2 * time.Minute)
+		w.RunFor(2 * time.Minute)
 		a.delete(revoked)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		for i := range 5 * budget {
 			for _, p := range []*pod{a, b} {
 				key := fmt.Sprint("token:", i, p.name)
@@ -323,12 +323,12 @@ func TestJobsDeletedTwice(t *testing.T) {
 				p.delete(key)
 				p.delete(key)
 			}
-			time.Sleep(time.Second)
+			w.RunFor(time.Second)
 		}
 		a.delete(valid)
-		time.Sleep(2 * time.Minute)
-		w.net.Heal()
-		time.Sleep(5 * time.Minute)
+		w.RunFor(2 * time.Minute)
+		w.hosts.Heal()
+		w.RunFor(5 * time.Minute)
 		w.start(old)
 		w.wantDeleted(a, b)
 	})

@@ -1,7 +1,6 @@
 package deletiontest
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"testing"
@@ -14,16 +13,16 @@ import (
 )
 
 func TestDirKeepsEntries(t *testing.T) {
-	dir := t.TempDir()
 	inWorld(t, nil, func(w *world) {
 		a := w.diskless("a")
-		a.dir = dir
+		a.dir = t.TempDir()
 		w.check(a.try())
 		a.put("flag:pay")
 		hits, err := counter.New(a.Gossip, "hits")
 		w.check(err)
 		hits.Add(3)
 		w.check(a.Shutdown(w.Context()))
+		a.close()
 
 		w.check(a.try())
 		hits, err = counter.New(a.Gossip, "hits")
@@ -92,7 +91,7 @@ func TestTransientEntriesStayOffTheDisk(t *testing.T) {
 				look := func() {
 					for _, text := range []string{"orders", "online:", "logins"} {
 						for _, p := range []*pod{a, b} {
-							isOnDisk[text] = isOnDisk[text] || bytes.Contains(p.disk.contents(), []byte(text))
+							isOnDisk[text] = isOnDisk[text] || p.hasOnDisk(text)
 						}
 					}
 				}
@@ -110,7 +109,7 @@ func TestTransientEntriesStayOffTheDisk(t *testing.T) {
 					look()
 				}
 				w.stop(a)
-				time.Sleep(2 * time.Hour)
+				w.RunFor(2 * time.Hour)
 				w.stop(b)
 				look()
 				for text, is := range isOnDisk {
@@ -132,7 +131,7 @@ func TestAnnouncementEndsPersistedValue(t *testing.T) {
 			w.check(a.Put(w.Context(), "online:ann", []byte("v"), &gossip.WriteOptions{TTL: ttl, Stored: true}))
 			_, err := a.Announce(w.Context(), "online:ann", nil)
 			w.check(err)
-			time.Sleep(10 * time.Second)
+			w.RunFor(10 * time.Second)
 			w.crash(a)
 			w.start(a)
 			if a.has("online:ann") {

@@ -1,7 +1,6 @@
 package deletiontest
 
 import (
-	"bytes"
 	"fmt"
 	"testing"
 	"time"
@@ -16,15 +15,15 @@ func TestDeletedPresenceStaysOffTheDisk(t *testing.T) {
 		w.start(a, b)
 		withdraw, err := a.Announce(w.Context(), "online:7", nil)
 		w.check(err)
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		b.delete("online:7")
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		withdraw()
-		time.Sleep(7 * time.Minute)
+		w.RunFor(7 * time.Minute)
 		_, err = a.Announce(w.Context(), "online:7", []byte(secret))
 		w.check(err)
-		time.Sleep(3 * time.Second)
-		if bytes.Contains(b.disk.contents(), []byte(secret)) {
+		w.RunFor(3 * time.Second)
+		if b.hasOnDisk(secret) {
 			w.Error("the announced value is on a disk")
 		}
 	})
@@ -40,19 +39,20 @@ func TestDeletedReportsStayOffTheDisk(t *testing.T) {
 		_, err = ratelimit.New(b.Gossip, "logins", 5, time.Hour)
 		w.check(err)
 		limiter.Allow("first")
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		for key := range b.Infos("ratelimit:") {
 			b.delete(key)
 		}
 		for i := range 7 * 60 {
 			limiter.Allow(fmt.Sprint("user", i))
-			time.Sleep(time.Second)
+			w.RunFor(time.Second)
 		}
 		limiter.Allow("last")
-		time.Sleep(1900 * time.Millisecond)
+		w.RunFor(1900 * time.Millisecond)
 		n := 0
 		for key, info := range b.Infos("ratelimit:") {
-			if n++; bytes.Contains(b.disk.contents(), info.Value) {
+			n++
+			if b.hasOnDisk(string(info.Value)) {
 				w.Errorf("the report under %s is on the disk", key)
 			}
 		}

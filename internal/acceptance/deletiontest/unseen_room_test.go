@@ -13,7 +13,7 @@ func TestCountersLeaveRoomForUnseenKeys(t *testing.T) {
 	inWorld(t, smallBudget, func(w *world) {
 		a, c := w.pod("a"), w.pod("c")
 		w.start(a, c)
-		time.Sleep(2 * time.Minute)
+		w.RunFor(2 * time.Minute)
 		var all []*counter.Counter
 		for i := range 5 * budget {
 			n, err := counter.New(a.Gossip, fmt.Sprint("hits", i))
@@ -21,22 +21,22 @@ func TestCountersLeaveRoomForUnseenKeys(t *testing.T) {
 			n.Add(1)
 			all = append(all, n)
 		}
-		time.Sleep(2 * time.Minute)
+		w.RunFor(2 * time.Minute)
 		for _, n := range all {
 			n.Add(1)
 		}
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		for _, n := range all {
 			w.check(n.Delete(w.Context()))
-			time.Sleep(time.Second)
+			w.RunFor(time.Second)
 		}
-		time.Sleep(5 * time.Minute)
+		w.RunFor(5 * time.Minute)
 		w.isolate(c)
 		c.put(revoked)
-		time.Sleep(5 * time.Minute)
+		w.RunFor(5 * time.Minute)
 		a.delete(revoked)
 		a.overflow()
-		w.net.Heal()
+		w.hosts.Heal()
 		w.wantDeleted(a)
 	})
 }

@@ -2,22 +2,19 @@ package deletiontest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
+	"os"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
-	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -26,6 +23,9 @@ import (
 
 func TestMain(m *testing.M) {
 	shortrun.CollectLessOften()
+	if os.Getenv("GOSSIPTEST_CHECK") == "" {
+		os.Setenv("GOSSIPTEST_CHECK", "none") // a scenario has one seed, so a second run of that seed would double its cost
+	}
 	m.Run()
 }
 
@@ -43,58 +43,89 @@ func smallBudget(c *gossip.Config) { c.Limits.Tombstones = budget }
 // shortTTL makes seven minutes stand for six weeks.
 func shortTTL(c *gossip.Config) { c.Timers.TombstoneTTL = 10 * time.Second }
 
-// A world is an in-memory network, and the settings that all of its nodes share.
+// A world is the vocabulary of the scenarios: pods on the hosts of a simulation, and the settings that all of them share.
 type world struct {
-	*testing.T
-	net       *memnet.Network
+	*gossiptest.Sim
+	hosts   *gossiptest.Cluster[*process]
+	hostOf  map[string]int // by the name of a pod
+	tenants []*pod         // by host, the pod that has started there last, or nil
+
 	configure func(*gossip.Config)
 	seeds     []string // fixed seeds; by default, the resolver lists the running nodes, as the DNS name of a headless service does
 	waitReady bool
 	jobs      int // the number of keys that the queue has used
 	names     int // the number of pod names that replace has used
-	sessions  int // the number of sessions that turnOver has begun
 }
 
+// inWorld runs a scenario with one seed.
 func inWorld(t *testing.T, configure func(*gossip.Config), body func(w *world)) {
-	synctest.Test(t, func(t *testing.T) {
-		body(&world{T: t, configure: configure, net: memnet.New(nil, &memnet.Options{Latency: time.Millisecond})})
-	})
+	t.Helper()
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) { body(newWorld(s, configure)) })
 }
 
-// A pod is a name and a disk, and the node that runs there, if any.
+func newWorld(s *gossiptest.Sim, configure func(*gossip.Config)) *world {
+	w := &world{Sim: s, configure: configure, hostOf: map[string]int{}}
+	w.hosts = gossiptest.NewCluster(s, 0, w.newProcess)
+	return w
+}
+
+// A pod is a name and a disk, and the node that runs there, if any. Pods with the same name share a host.
 type pod struct {
 	*grapevine.Node
 	w         *world
 	name      string
-	disk      *disk  // nil for a pod that persists nothing, or that has a dir
-	dir       string // Config.Dir
+	host      int
+	disk      *storage.Memory // nil for a pod that persists nothing, or that has a dir
+	dir       string          // Config.Dir
 	persist   []string
-	skew      time.Duration
 	configure func(*gossip.Config)
 	setup     func(*grapevine.Node) error
-	log       logBuffer // the warnings and errors of all runs
+	log       nodetest.Log // the warnings and errors of all runs
+	isListed  bool         // the resolver lists the pod, because it is starting or running
+	endSkew   func()
 }
 
 func (w *world) pod(name string) *pod {
 	p := w.diskless(name)
-	p.disk = &disk{values: map[string][]byte{}}
+	p.disk = new(storage.Memory)
 	return p
 }
 
 func (w *world) diskless(name string) *pod {
-	p := &pod{w: w, name: name}
-	w.Cleanup(p.close)
-	return p
+	if _, ok := w.hostOf[name]; !ok {
+		w.tenants = append(w.tenants, nil)
+		w.hostOf[name] = w.hosts.Add()
+		w.check(w.hosts.Stop(w.hostOf[name]))
+	}
+	return &pod{w: w, name: name, host: w.hostOf[name], endSkew: func() {}}
 }
 
-// try starts the node, and gives up after two minutes.
-func (p *pod) try() error {
-	w := p.w
+// A process is the application of a host. Its node is nil if the host has no pod yet, or if the start has failed.
+type process struct {
+	node *grapevine.Node
+	err  error // the result of grapevine.Start
+}
+
+func (p *process) Run(ctx context.Context) error {
+	<-ctx.Done()
+	if p.node != nil {
+		_ = p.node.Close() // fails if the node is cut off
+	}
+	return nil
+}
+
+// newProcess starts the node of the pod on h, and gives up after two minutes. It does not set Config.Host, which would shorten the
+// timers and bootstrap the first node.
+func (w *world) newProcess(h *gossiptest.Host) *process {
+	p := w.tenants[h.Index()]
+	if p == nil {
+		return new(process)
+	}
 	cfg := grapevine.Config{
-		Cluster: "shop", Name: p.name, Transport: w.net.Listen(p.name), WaitReady: w.waitReady, Setup: p.setup, Dir: p.dir,
-		Logger: slog.New(slog.NewTextHandler(&p.log, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Cluster: "shop", Name: p.name, Transport: h.Transport(), Clock: h.Clock(), Logger: p.log.Logger(slog.LevelWarn),
+		WaitReady: w.waitReady, Setup: p.setup, Dir: p.dir, Persist: p.persist,
 		Configure: func(c *gossip.Config) {
-			c.Seed = uint64(gossip.MakeNodeID(p.name))
+			c.Seed = h.Config().Seed
 			for _, f := range []func(*gossip.Config){w.configure, p.configure} {
 				if f != nil {
 					f(c)
@@ -102,24 +133,47 @@ func (p *pod) try() error {
 			}
 		},
 	}
+	var seeds []transport.Addr
 	for _, name := range w.seeds {
-		cfg.Seeds = append(cfg.Seeds, "mem:"+name)
+		seeds = append(seeds, w.addrOf(w.hostOf[name]))
 	}
+	cfg.Resolvers = []resolver.Resolver{resolver.Static(seeds...)}
 	if w.seeds == nil {
-		cfg.Resolvers = []resolver.Resolver{w.net.Resolver()}
+		cfg.Resolvers = []resolver.Resolver{resolver.Func(w.listed)}
 	}
-	cfg.Persist = p.persist
 	if p.disk != nil {
 		cfg.Store = p.disk
 	}
-	if skew := p.skew; skew != 0 {
-		cfg.Clock = clock.From(func() time.Time { return time.Now().Add(skew) }, time.AfterFunc)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(w.Context(), 2*time.Minute)
 	defer cancel()
-	var err error
-	p.Node, err = grapevine.Start(ctx, cfg)
-	return err
+	node, err := grapevine.Start(ctx, cfg)
+	return &process{node, err}
+}
+
+func (w *world) addrOf(host int) transport.Addr {
+	return transport.MakeAddr("sim", fmt.Sprint("n", host))
+}
+
+func (w *world) listed(context.Context) (addrs []transport.Addr, _ error) {
+	for _, p := range w.tenants {
+		if p != nil && p.isListed {
+			addrs = append(addrs, w.addrOf(p.host))
+		}
+	}
+	return addrs, nil
+}
+
+// try starts the pod, and returns the error of grapevine.Start.
+func (p *pod) try() error {
+	w := p.w
+	w.tenants[p.host], p.isListed = p, true
+	w.hosts.Start(p.host)
+	started := w.hosts.App(p.host)
+	p.Node = started.node
+	if started.err != nil {
+		p.close()
+	}
+	return started.err
 }
 
 // start starts the pods one after another, and gives them time to settle.
@@ -128,31 +182,38 @@ func (w *world) start(pods ...*pod) {
 	for _, p := range pods {
 		w.check(p.try())
 	}
-	time.Sleep(10 * time.Second)
+	w.RunFor(10 * time.Second)
+}
+
+// concurrently calls f for each pod, with the given pause between the calls, and waits until all have returned.
+func (w *world) concurrently(pause time.Duration, pods []*pod, f func(*pod)) {
+	var wg sync.WaitGroup
+	for _, p := range pods {
+		wg.Add(1)
+		w.At(w.Now(), func() {
+			defer wg.Done()
+			f(p)
+		})
+		w.RunFor(pause)
+	}
+	wg.Wait()
+	w.RunFor(0)
 }
 
 // startTogether starts the pods concurrently, with the given pause between them.
 func (w *world) startTogether(pause time.Duration, pods ...*pod) {
-	var wg sync.WaitGroup
-	for _, p := range pods {
-		wg.Go(func() {
-			if err := p.try(); err != nil {
-				w.Errorf("start of %s: %v", p.name, err)
-			}
-		})
-		time.Sleep(pause)
-	}
-	wg.Wait()
-	if w.Failed() {
-		w.FailNow()
-	}
+	w.concurrently(pause, pods, func(p *pod) {
+		if err := p.try(); err != nil {
+			w.Fatalf("start of %s: %v", p.name, err)
+		}
+	})
 }
 
 // stop shuts the pods down one after another.
 func (w *world) stop(pods ...*pod) {
 	for _, p := range pods {
-		time.Sleep(3 * time.Second)
-		_ = p.Shutdown(context.Background()) // fails if the node is cut off
+		w.RunFor(3 * time.Second)
+		_ = p.Shutdown(w.Context()) // fails if the node is cut off
 		p.close()
 	}
 }
@@ -160,50 +221,51 @@ func (w *world) stop(pods ...*pod) {
 // crash ends the pods together, without a message to their peers and without a last write.
 func (w *world) crash(pods ...*pod) {
 	for _, p := range pods {
-		w.net.Crash(addr(p.name))
-		if p.disk != nil {
-			p.disk = p.disk.clone()
-		}
-	}
-	for _, p := range pods {
-		p.close()
+		w.hosts.Crash(p.host)
+		p.Node, p.isListed = nil, false
 	}
 }
 
 func (p *pod) close() {
-	if p.Node != nil {
-		p.Close()
-		p.Node = nil
-	}
+	p.w.check(p.w.hosts.Stop(p.host))
+	p.Node, p.isListed = nil, false
 }
 
-// isolate cuts the pods off from all others.
+// isolate cuts the pods off from all others, in place of any earlier partition.
 func (w *world) isolate(pods ...*pod) {
-	var side []transport.Addr
+	var side []int
 	for _, p := range pods {
-		side = append(side, addr(p.name))
+		side = append(side, p.host)
 	}
-	w.net.Partition(side)
+	w.hosts.Heal()
+	w.hosts.Partition(side...)
 }
 
-func addr(name string) transport.Addr { return transport.MakeAddr("mem", name) }
+// setSkew sets the wall clock of the pod's host ahead by d.
+func (p *pod) setSkew(d time.Duration) {
+	p.endSkew()
+	p.endSkew = p.w.Impose(fault.Fault{Kind: fault.Clock, Nodes: []int{p.host}, Amount: d.Seconds()})
+}
+
+// breakDisk makes every call of the pod's store fail until the result is called.
+func (p *pod) breakDisk() (repair func()) {
+	return p.w.Impose(fault.Fault{Kind: fault.StoreError, Nodes: []int{p.host}})
+}
 
 func (w *world) check(err error) {
-	w.Helper()
 	if err != nil {
+		w.Helper()
 		w.Fatal(err)
 	}
 }
 
 func (p *pod) put(keys ...string) {
-	p.w.Helper()
 	for _, key := range keys {
 		p.w.check(p.Put(context.Background(), key, []byte("v"), nil))
 	}
 }
 
 func (p *pod) delete(key string) {
-	p.w.Helper()
 	p.w.check(p.Delete(context.Background(), key, nil))
 }
 
@@ -215,9 +277,9 @@ func (p *pod) overflow() {
 		key := fmt.Sprint("token:", p.w.jobs)
 		p.put(key)
 		p.delete(key)
-		time.Sleep(20 * time.Millisecond)
+		p.w.RunFor(20 * time.Millisecond)
 	}
-	time.Sleep(30 * time.Second) // a node spares the tombstones that a peer may still need
+	p.w.RunFor(30 * time.Second) // a node spares the tombstones that a peer may still need
 }
 
 func (p *pod) isRunning() bool { return p.Node != nil }
@@ -240,7 +302,7 @@ func (w *world) wantDeleted(pods ...*pod) {
 				return
 			}
 		}
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 	}
 }
 
@@ -257,79 +319,45 @@ func (p *pod) wantServing(keys ...string) {
 	}
 }
 
-// A logBuffer collects log records. It is safe for concurrent use.
-type logBuffer struct {
-	mu    sync.Mutex
-	lines []string
-}
-
-func (b *logBuffer) Write(record []byte) (int, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.lines = append(b.lines, string(record))
-	return len(record), nil
-}
-
-// find returns the first record that contains part, or "".
-func (b *logBuffer) find(part string) string {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if i := slices.IndexFunc(b.lines, func(line string) bool { return strings.Contains(line, part) }); i >= 0 {
-		return b.lines[i]
+// logged returns the first line of the pod's log that contains part, or "".
+func (p *pod) logged(part string) string {
+	for line := range strings.Lines(p.log.String()) {
+		if strings.Contains(line, part) {
+			return line
+		}
 	}
 	return ""
 }
 
-// A disk is like storage.Memory, but can be copied in one step while its node runs.
-type disk struct {
-	isReadOnly atomic.Bool // every Put fails; a copy does not inherit that
-
-	mu     sync.Mutex
-	values map[string][]byte
-}
-
-func (d *disk) Get(_ context.Context, key string) ([]byte, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	value, ok := d.values[key]
-	if !ok {
-		return nil, storage.ErrNotFound
+// backup returns a copy of the pod's disk. The node may be running, because it stands still while the test does.
+func (p *pod) backup() *storage.Memory {
+	p.w.RunFor(0)
+	backup := new(storage.Memory)
+	for key, value := range valuesOf(p.w, p.disk) {
+		p.w.check(backup.Put(p.w.Context(), key, value))
 	}
-	return slices.Clone(value), nil
+	return backup
 }
 
-func (d *disk) Put(_ context.Context, key string, value []byte) error {
-	if d.isReadOnly.Load() {
-		return errors.New("read-only file system")
+// hasOnDisk reports whether a value on the pod's disk contains part.
+func (p *pod) hasOnDisk(part string) bool {
+	p.w.RunFor(0)
+	for _, value := range valuesOf(p.w, p.disk) {
+		if strings.Contains(string(value), part) {
+			return true
+		}
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.values[key] = slices.Clone(value)
-	return nil
+	return false
 }
 
-func (d *disk) Delete(_ context.Context, key string) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	delete(d.values, key)
-	return nil
-}
-
-func (d *disk) List(_ context.Context, prefix string) ([]string, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(d.values)), func(key string) bool { return !strings.HasPrefix(key, prefix) }), nil
-}
-
-func (d *disk) clone() *disk {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return &disk{values: maps.Clone(d.values)}
-}
-
-// contents returns all values, one after another.
-func (d *disk) contents() []byte {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Concat(slices.Collect(maps.Values(d.values))...)
+// valuesOf returns the contents of a disk that no node is writing to.
+func valuesOf(t nodetest.T, disk storage.Store) map[string][]byte {
+	keys, err := disk.List(context.Background(), "")
+	nodetest.Must(t, err)
+	values := map[string][]byte{}
+	for _, key := range keys {
+		values[key], err = disk.Get(context.Background(), key)
+		nodetest.Must(t, err)
+	}
+	return values
 }
