@@ -169,6 +169,8 @@ type Config struct {
 	// it runs on the first host. Clusters of clients do not count; see gossiptest.NewCluster. If all hosts are down later,
 	// each of them waits for the first three when it restarts. Hosts that a fault has crashed recover automatically.
 	// Cluster.Start waits for its host, so give each such call its own Sim.At, or call Bootstrap on one node.
+	//
+	// On a host of a gossiptest.Deployment, the node uses its Seeds as in production, and Start never calls Bootstrap.
 	Host Host
 
 	// Configure changes advanced settings, such as limits and timers. By default those settings have the defaults
@@ -181,8 +183,8 @@ type Config struct {
 // A Host is a simulated machine. The type *gossiptest.Host implements it for a simulation, and gossiptest.NetworkHost
 // returns one for an ordinary test.
 type Host interface {
-	// Config returns the configuration of a node on the machine, including its transport, resolvers, clock and
-	// store.
+	// Config returns the configuration of a node on the machine, including its transport, resolvers and clock. The
+	// store that replaces [Config.Dir] is that of the configuration, or else the result of the Host's method Store, if it has one.
 	Config() gossip.Config
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -20,11 +21,17 @@ var errCrashed = fmt.Errorf("memnet: the process has crashed: %w", transport.Err
 // AttachStore implements simhook.Machine.
 func (ep *endpoint) AttachStore(s simhook.Store) storage.Store { return attachedStore{s, ep} }
 
+// AttachTransport implements simhook.Machine. It does nothing, because the faults of a Network act only on its own endpoints.
+func (ep *endpoint) AttachTransport(transport.Addr, func()) {}
+
 // NoteStart implements simhook.Machine. It does nothing.
 func (ep *endpoint) NoteStart() {}
 
 // NoteStop implements simhook.Machine. It does nothing, because a Network cannot tell whether a node will return.
 func (ep *endpoint) NoteStop(func() bool) {}
+
+// DNS implements simhook.Machine. It returns nil.
+func (ep *endpoint) DNS() lookup.DNS { return nil }
 
 // An attachedStore refuses writes once its endpoint has crashed. Reads have no effect that outlasts the node.
 type attachedStore struct {

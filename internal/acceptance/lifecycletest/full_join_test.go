@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -22,13 +23,13 @@ func TestJoinFullCluster(t *testing.T) {
 	const full, keys, limit = 14, 12, 16 * time.Second
 	seeds := 20
 	if testing.Short() {
-		seeds = 3
+		seeds = 1
 	}
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		s.SkipCheck() // full nodes do not converge
 		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
 		c := gossiptest.NewCluster(s, full+1, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval, cfg.MaxPeers = 0, 4
 			if h.Index() < full {
 				cfg.Limits.Infos = 100
@@ -86,7 +87,7 @@ func TestJoinFullClusterAfterWritersRestarted(t *testing.T) {
 		s.MaxSteps(50_000_000)
 		var log *nodetest.Log
 		c := gossiptest.NewCluster(s, joiner+1, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval, cfg.MaxPeers = 0, 4
 			if h.Index() < complete {
 				cfg.Limits.Infos = 100
@@ -157,11 +158,12 @@ func TestReadyWithoutEntriesIsReported(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+			shortrun.OnlyRows(t, "writer returns")
+			gossiptest.RunSeeds(t, shortrun.Size(1, 3), func(s *gossiptest.Sim) {
 				s.SkipCheck() // full nodes do not converge
 				var log *nodetest.Log
 				c := gossiptest.NewCluster(s, joiner+1, func(h *gossiptest.Host) *gossip.Gossip {
-					cfg := h.Config()
+					cfg := nodetest.ConfigWithStore(h)
 					cfg.Interval, cfg.Timers.Ping = 0, tt.ping
 					if h.Index() < writer {
 						cfg.Limits.Infos = 100
@@ -222,7 +224,7 @@ func TestSearchOfFullClusterIsNotCutShort(t *testing.T) {
 		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
 		isRaised := false
 		c := gossiptest.NewCluster(s, members+2, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval = 0
 			if h.Index() != complete && !isRaised {
 				cfg.Limits.Infos = 100
@@ -270,7 +272,7 @@ func TestReadyWithoutEntriesDoesNotDelayEvents(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		s.SkipCheck() // full nodes do not converge
 		c := gossiptest.NewCluster(s, sender+1, func(h *gossiptest.Host) *gossip.Gossip {
-			cfg := h.Config()
+			cfg := nodetest.ConfigWithStore(h)
 			cfg.Interval = 0
 			if h.Index() < writer {
 				cfg.Limits.Infos = 100

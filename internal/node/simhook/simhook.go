@@ -9,7 +9,9 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -82,12 +84,29 @@ type Machine interface {
 	// AttachStore returns the store that a node of the process uses in place of s, which is not nil. It does not call s.
 	AttachStore(s Store) storage.Store
 
+	// AttachTransport is called when a node begins to run on a transport that is not the Machine's, and that therefore survives
+	// a crash. The node advertises addr. Once the process has exited, the Machine calls onExit on a new goroutine, unless it has
+	// killed the node's goroutines.
+	AttachTransport(addr transport.Addr, onExit func())
+
 	// NoteStart is called when a node of the process begins to run. It takes no lock.
 	NoteStart()
 
 	// NoteStop is called when that node has ended its handover. It takes no lock. Before it returns, it may call hasLastCopies, which reports
 	// whether the node has writes that no other node has confirmed. Even if they are persisted, they are lost unless the machine returns.
 	NoteStop(hasLastCopies func() bool)
+
+	// DNS returns nil unless the machine belongs to a gossiptest.Deployment. Such a machine has a TCP address, and its nodes use
+	// their own seeds, whose names they look up in the result.
+	DNS() lookup.DNS
+}
+
+// DNSOf returns the result of m.DNS, or nil if m is nil.
+func DNSOf(m Machine) lookup.DNS {
+	if m == nil {
+		return nil
+	}
+	return m.DNS()
 }
 
 // MachineOf returns the Machine that c or else t belongs to, or nil. Either may be nil. It calls their Unwrap methods.
@@ -98,6 +117,27 @@ func MachineOf(c clock.Clock, t transport.Transport) Machine {
 	}
 	return m
 }
+
+// IsMachineTransport reports whether t is or wraps a transport that a Machine provides. It calls the Unwrap methods of t.
+func IsMachineTransport(t transport.Transport) bool {
+	for layer := range plugin.Layers(t) {
+		_, isMachine := layer.(Machine)
+		if _, isLabel := layer.(machineTransport); isMachine && !isLabel {
+			return true
+		}
+	}
+	return false
+}
+
+// HostResolver is an optional interface of a resolver.Resolver that lists simulated hosts by the addresses of their own transports.
+type HostResolver interface {
+	// ForNetwork returns the resolver that a node with another transport uses instead. It lists the addresses that the nodes
+	// on those hosts advertise in the given network.
+	ForNetwork(network NetworkName) resolver.Resolver
+}
+
+// A NetworkName is the network of a transport.Addr. It has its own type so that only this module can implement [HostResolver].
+type NetworkName string
 
 // WithMachine returns a wrapper of t that belongs to m.
 func WithMachine(t transport.Transport, m Machine) transport.Transport { return machineTransport{t, m} }
