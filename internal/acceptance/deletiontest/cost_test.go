@@ -3,6 +3,7 @@ package deletiontest
 import (
 	"fmt"
 	"log/slog"
+	"net"
 	"testing"
 	"time"
 

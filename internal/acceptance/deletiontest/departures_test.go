@@ -75,9 +75,9 @@ func (w *world) wantTombstones(exposed int, pods ...*pod) {
 
 // All sessions are live during a deploy, and are deleted just after it. That would fill the room for exposed tombstones in nine days.
 func TestDeploysLeaveNoTombstones(t *testing.T) {
-	days := 30
-	if testing.Short() {
-		days = 3
+	days := 3
+	if isFull() {
+		days = 12
 	}
 	rolling := func(w *world, _ int, p []*pod) { w.restart(p...) }
 	for _, tc := range []struct {

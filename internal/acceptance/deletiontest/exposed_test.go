@@ -30,7 +30,7 @@ func TestDailyDeploy(t *testing.T) {
 		budget, days int
 		replace      bool
 	}{{131, 7, false}, {131, 14, false}, {131, 30, false}, {655, 30, false}, {131, 7, true}, {131, 30, true}, {655, 30, true}} {
-		if testing.Short() && tc.days > 7 {
+		if !isFull() && tc.days > 7 {
 			continue
 		}
 		configure := func(c *gossip.Config) { c.Limits.Tombstones, c.Timers.TombstoneTTL = tc.budget, shortDay }
@@ -133,7 +133,7 @@ func TestExposed(t *testing.T) {
 // TestBackup restores a copy of a disk that was taken while its node was running, so no node has seen a departure.
 func TestBackup(t *testing.T) {
 	for _, marks := range []string{"few marks", "many marks", "many marks, ProtectDeletions"} {
-		if testing.Short() && marks != "few marks" {
+		if !isFull() && marks != "few marks" {
 			continue
 		}
 		configure := func(c *gossip.Config) {
@@ -170,7 +170,7 @@ func TestBackup(t *testing.T) {
 // TestBackupInBusyPrefix restores a backup that is 80 jobs old, which is within the budget of 131.
 func TestBackupInBusyPrefix(t *testing.T) {
 	for _, days := range []int{0, 20} {
-		if testing.Short() && days > 0 {
+		if !isFull() && days > 0 {
 			continue
 		}
 		live(t, fmt.Sprint("after ", days, " daily deploys"), agedBudget, func(l *life) {

@@ -48,7 +48,6 @@ type deadRecord struct {
 	configure   func(*gossip.Config)
 	end, forget func(*pod)
 	isEvicted   bool
-	isCostly    bool
 }
 
 func deadRecords() []deadRecord {
@@ -56,18 +55,13 @@ func deadRecords() []deadRecord {
 		p.put(imported)
 		p.delete(imported)
 	}
-	expiry := deadRecord{
-		name:     "expired",
-		isCostly: true,
-		end:      func(p *pod) { p.write(imported, &gossip.WriteOptions{TTL: time.Minute}) },
-		forget:   func(p *pod) { p.w.RunFor(day + 5*time.Minute) },
-	}
-	if testing.Short() {
-		expiry.configure = func(c *gossip.Config) { c.Timers.TombstoneTTL = 4 * time.Minute }
-		expiry.forget = func(p *pod) { p.w.RunFor(6 * time.Minute) }
-	}
 	return []deadRecord{
-		expiry,
+		{
+			name:      "expired",
+			configure: func(c *gossip.Config) { c.Timers.TombstoneTTL = 4 * time.Minute },
+			end:       func(p *pod) { p.write(imported, &gossip.WriteOptions{TTL: time.Minute}) },
+			forget:    func(p *pod) { p.w.RunFor(6 * time.Minute) },
+		},
 		{
 			name: "ephemeral",
 			end: func(p *pod) {
@@ -90,7 +84,6 @@ func deadRecords() []deadRecord {
 				}
 			},
 			isEvicted: true,
-			isCostly:  true,
 		},
 	}
 }
@@ -148,9 +141,6 @@ func TestForgottenRecordSparesVersionedWrite(t *testing.T) {
 				continue // the node cannot know of the eviction; see TestAbsentNodeStillHoldsItsTombstone
 			}
 			t.Run(dead.name+"/"+h.name, func(t *testing.T) {
-				if testing.Short() && dead.isCostly && h.name != "stop" {
-					t.Skip("skipped with -short: simulates a large workload")
-				}
 				inWorld(t, dead.configure, func(w *world) {
 					writer, other := w.pod("writer"), w.pod("other")
 					w.start(writer, other)

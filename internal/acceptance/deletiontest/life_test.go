@@ -17,8 +17,8 @@ func agedBudget(c *gossip.Config)  { c.Limits.Tombstones, c.Timers.TombstoneTTL 
 
 const (
 	shortDay = 6 * time.Minute // stands for a day under agedBudget
-	flagOn   = "flag:on"        // never deleted
-	flagOff  = "flag:off"       // deleted while a node is away
+	flagOn   = "flag:on"       // never deleted
+	flagOff  = "flag:off"      // deleted while a node is away
 )
 
 // A life is a world whose nodes set WaitReady, together with the keys that must exist at its end, and those that must not.

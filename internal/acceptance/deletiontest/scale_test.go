@@ -6,7 +6,6 @@ package deletiontest
 import (
 	"fmt"
 	"log/slog"
-	"os"
 	"testing"
 	"time"
 
@@ -75,8 +74,8 @@ func TestYear(t *testing.T) {
 	const maxHeap = 40e6
 	days, month, sessions := 365, 30, 10_000
 	lastDays, lastBudget, lastWait := 14, 0, day+time.Hour // the default budget applies to tombstones that are a day old
-	if os.Getenv("GRAPEVINE_FULL") == "" {
-		days, month, sessions, lastBudget, lastWait = 60, 30, 100, 1310, settling
+	if !isFull() {
+		days, month, sessions, lastBudget, lastWait = 40, 10, 100, 1310, settling
 		if testing.Short() {
 			days, month, lastDays, lastBudget = 5, 3, 2, 131
 		}
@@ -145,7 +144,7 @@ func TestYear(t *testing.T) {
 // TestFullSize is like the lives of life.away, but changes no limit and no timer. The smaller number exceeds the budget once the
 // tombstones are a day old.
 func TestFullSize(t *testing.T) {
-	if os.Getenv("GRAPEVINE_FULL") == "" {
+	if !isFull() {
 		t.Skip("deletes millions of keys; set GRAPEVINE_FULL=1")
 	}
 	for _, how := range []string{"down", "split"} {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 const (
@@ -25,12 +26,8 @@ const (
 // are deployed, members come and go, and the absent pod may return too briefly to keep what it has missed. No disk is lost, and every
 // pod runs at the end. A key is deleted at most once, and is not written after that.
 func TestAbsences(t *testing.T) {
-	seeds := 4
-	if testing.Short() {
-		seeds = 1
-	}
 	var runs, atRisk, ended int
-	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(4, 1), func(s *gossiptest.Sim) {
 		ttl := []time.Duration{0, searchTTL}[s.Rand().IntN(2)]
 		w := newWorld(s, func(c *gossip.Config) { c.Limits.Tombstones, c.Timers.TombstoneTTL = searchBudget, ttl })
 		h := &history{world: w, deleted: map[string]bool{}, seen: map[sighting]bool{}, gone: map[sighting]bool{}}

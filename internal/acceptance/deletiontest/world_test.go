@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -15,19 +14,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
-	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
-
-func TestMain(m *testing.M) {
-	shortrun.CollectLessOften()
-	if os.Getenv("GOSSIPTEST_CHECK") == "" {
-		os.Setenv("GOSSIPTEST_CHECK", "none") // a scenario has one seed, so a second run of that seed would double its cost
-	}
-	m.Run()
-}
 
 const (
 	day = 24 * time.Hour
@@ -60,6 +50,7 @@ type world struct {
 // inWorld runs a scenario with one seed.
 func inWorld(t *testing.T, configure func(*gossip.Config), body func(w *world)) {
 	t.Helper()
+	sample.Admit(t)
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) { body(newWorld(s, configure)) })
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // All servers die together. A dial-only node survives, and tells their successors about them. The successors have
@@ -33,7 +34,7 @@ func TestDeadServersWhoseAddressesAreReused(t *testing.T) {
 		{name: "nodes without IDs", successors: 2, stranger: func(_ int, c *gossip.Config) { c.NodeID = 0 }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				s.configure = func(id int, cfg *gossip.Config) {
 					cfg.DialOnly, cfg.Resolvers = id == witness, seeds(1)
 					if c.zones > 0 {
@@ -61,43 +62,54 @@ func TestDeadServersWhoseAddressesAreReused(t *testing.T) {
 	}
 }
 
-// balancerID is the server whose address the load balancer uses.
-const balancerID = 200
+// balancerID is the machine of the load balancer.
+const balancerID = 0
 
-// balance starts a load balancer that forwards connections to the given servers in turn. The returned function
-// stops it and closes its connections.
-func (s *site) balance(backends ...int) (stop func()) {
-	m := s.plug(balancerID, address(balancerID).String(), 0)
-	ctx, cancel := context.WithCancel(context.Background())
+// A balancer forwards connections to its backends in turn.
+type balancer struct {
+	*site
+	host     *gossiptest.Host
+	listener net.Listener
+	backends []int
+}
+
+func (b balancer) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
+	defer wg.Wait()
+	context.AfterFunc(ctx, func() { b.listener.Close() })
 	forward := func(to, from net.Conn) {
 		defer context.AfterFunc(ctx, func() { from.Close() })()
 		_, _ = io.Copy(to, from)
 		to.Close()
 	}
-	wg.Go(func() {
-		for i := 0; ; i++ {
-			front, err := m.Accept()
+	for i := 0; ; i++ {
+		front, err := b.listener.Accept()
+		if err != nil {
+			return nil
+		}
+		wg.Go(func() {
+			back, err := b.dial(ctx, b.host, address(b.backends[i%len(b.backends)]).String())
 			if err != nil {
+				front.Close()
 				return
 			}
-			wg.Go(func() {
-				back, err := s.dial(ctx, m, address(backends[i%len(backends)]).String())
-				if err != nil {
-					front.Close()
-					return
-				}
-				wg.Go(func() { forward(back, front) })
-				forward(front, back)
-			})
-		}
+			wg.Go(func() { forward(back, front) })
+			forward(front, back)
+		})
+	}
+}
+
+// balance starts a load balancer for the given servers.
+func (s *site) balance(backends ...int) *gossiptest.Process[balancer] {
+	s.plug(balancerID)
+	return s.Launch(address(balancerID).String(), func(_ context.Context, h *gossiptest.Host) (balancer, error) {
+		return balancer{s, h, h.ListenPort(port), backends}, nil
 	})
-	return func() { m.Close(); cancel(); wg.Wait() }
 }
 
 // behindBalancer makes the servers after the hubs dial-only, and lets them reach only the load balancer.
 func (s *site) behindBalancer() {
-	s.noDials = func(from, to *machine) bool { return from.id > hubs && from.id != balancerID && to.id != balancerID }
+	s.dropDials(func(from, to int) bool { return from > hubs && to != balancerID })
 	s.configure = func(id int, cfg *gossip.Config) {
 		if cfg.DialOnly = id > hubs; cfg.DialOnly {
 			cfg.Resolvers = seeds(balancerID)
@@ -108,16 +120,15 @@ func (s *site) behindBalancer() {
 // Dial-only nodes cannot reach the addresses that their hubs advertise. When the load balancer reloads, they lose
 // their links, and must not suspect the hubs.
 func TestBalancerReloads(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.behindBalancer()
-		stop := s.balance(1, 2, 3)
-		defer func() { stop() }()
+		lb := s.balance(1, 2, 3)
 		all := s.grow(1, hubs+6)
 		for _, down := range []time.Duration{0, 200 * time.Millisecond, 3 * time.Second} {
-			stop()
-			time.Sleep(down)
-			stop = s.balance(1, 2, 3)
-			time.Sleep(30 * time.Second)
+			must(t, lb.Stop())
+			t.RunFor(down)
+			lb = s.balance(1, 2, 3)
+			t.RunFor(30 * time.Second)
 			must(t, living(all...))
 			for id := 1; id <= hubs; id++ {
 				for key, info := range all[0].Infos(fmt.Sprintf("suspect:%d:", id)) {
@@ -130,9 +141,9 @@ func TestBalancerReloads(t *testing.T) {
 
 // The only hub dies behind a load balancer, so only its dial-only peers can notice.
 func TestOnlyHubDiesBehindBalancer(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.behindBalancer()
-		defer s.balance(1)()
+		s.balance(1)
 		hub, leaf := s.start(1), s.grow(hubs+1, hubs+1)
 		must(t, living(hub, leaf[0]))
 		s.kill(hub)

@@ -143,7 +143,7 @@ func trials() uint64 {
 // Challenge 3e holds with the setting that the guide advises. Maelstrom starts its workload as soon as the processes run, so the
 // challenge must also hold if the nodes have yet to join. The rows with the default setting are only logged, for comparison.
 func TestBroadcastChallenges(t *testing.T) {
-	for i, row := range []struct {
+	for _, row := range []struct {
 		name      string
 		settle    time.Duration // time from the start of the nodes to the start of the workload
 		seedNodes int
@@ -156,9 +156,7 @@ func TestBroadcastChallenges(t *testing.T) {
 		{"running, advised, every node is a seed", time.Minute, challengeNodes, advisedAdvert},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			if i > 0 {
-				nodetest.SkipIfShort(t, "one row is enough for a short run")
-			}
+			sample.Admit(t)
 			t.Parallel()
 			var worst score
 			var worstLate time.Duration // the maximum for the second half of the writes, when the trees have formed
@@ -291,7 +289,7 @@ func TestAdvertDelayAfterFaults(t *testing.T) {
 		c.OneWay([]int{parent}, []int{child})
 		c.OneWay([]int{child}, []int{parent})
 	}
-	for i, row := range []struct {
+	for _, row := range []struct {
 		name    string
 		latency time.Duration
 		fault   func(c *challenge, parent, child int) // applied to the busiest link
@@ -305,9 +303,7 @@ func TestAdvertDelayAfterFaults(t *testing.T) {
 	} {
 		for _, rate := range []int{2, 50} { // writes per second in the whole cluster
 			t.Run(fmt.Sprintf("%s, %d writes a second", row.name, rate), func(t *testing.T) {
-				if i > 0 || rate > 2 {
-					nodetest.SkipIfShort(t, "one row is enough for a short run")
-				}
+				sample.Admit(t)
 				t.Parallel()
 				for _, advert := range []time.Duration{defaultAdvert, advisedAdvert} {
 					var slowest []time.Duration // for each seed, the longest delivery time

@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // fillUp writes entries until not even an empty one fits, and returns their keys.
@@ -29,17 +29,17 @@ func (p *pod) fillUp(prefix string, ttl time.Duration) (keys []string) {
 // overfill partitions the pods in the middle, fills both sides up, and heals the partition. It returns the keys.
 func (d *deployment) overfill(all []*pod, ttl time.Duration) []string {
 	d.isolate(all[:len(all)/2]...)
-	time.Sleep(15 * time.Second)
+	d.t.RunFor(15 * time.Second)
 	keys := append(all[0].fillUp("row:a", ttl), all[len(all)-1].fillUp("row:b", ttl)...)
-	time.Sleep(time.Second)
+	d.t.RunFor(time.Second)
 	d.isolate()
-	time.Sleep(90 * time.Second)
+	d.t.RunFor(90 * time.Second)
 	return keys
 }
 
 // register writes the ephemeral key that a pod would write to register a service.
 func (p *pod) register(key string) error {
-	return p.Put(context.Background(), key, []byte(p.m.addr), &gossip.WriteOptions{Ephemeral: true})
+	return p.Put(context.Background(), key, []byte(p.addr()), &gossip.WriteOptions{Ephemeral: true})
 }
 
 // idleBytes returns how many bytes all pods send in two minutes.
@@ -51,11 +51,11 @@ func (d *deployment) idleBytes() uint64 {
 		return n
 	}
 	before := sent()
-	time.Sleep(2 * time.Minute)
+	d.t.RunFor(2 * time.Minute)
 	return sent() - before
 }
 
-func wantCount(t *testing.T, all []*pod, prefix string, want int) {
+func wantCount(t *gossiptest.Sim, all []*pod, prefix string, want int) {
 	t.Helper()
 	for _, p := range all {
 		if got := p.count(prefix); got != want {
@@ -81,7 +81,7 @@ func TestReserve(t *testing.T) {
 		{"Infos exceeded", reachableLimits["Infos"], true, 20},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				d.with = []podOption{podLimits(tt.limits)}
 				all := d.grow(3)
 				if tt.isOverfull {
@@ -96,12 +96,12 @@ func TestReserve(t *testing.T) {
 					if err := all[0].register(key); errors.Is(err, gossip.ErrLimit) {
 						break
 					}
-					must(t, all[0].Put(t.Context(), key, []byte(all[0].m.addr), nil))
+					must(t, all[0].Put(t.Context(), key, []byte(all[0].addr()), nil))
 				}
 				if accepted < tt.most*3/4 || accepted > tt.most {
 					t.Fatalf("%d registrations were accepted, want almost %d", accepted, tt.most)
 				}
-				time.Sleep(5 * time.Second)
+				t.RunFor(5 * time.Second)
 				if !tt.isOverfull {
 					all = append(all, d.start(waitReady))
 				}
@@ -112,7 +112,7 @@ func TestReserve(t *testing.T) {
 }
 
 func TestDeployWhileEventsFillTheLimit(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{podLimits(gossip.Limits{Bytes: 256 << 10}), waitReady}
 		old := d.grow(3)
 		for size := 4000; size > 0; {
@@ -125,13 +125,13 @@ func TestDeployWhileEventsFillTheLimit(t *testing.T) {
 			must(t, fresh.register("api:"+fresh.name))
 			must(t, d.shutDown(p))
 		}
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		wantCount(t, d.running(), "api:", len(old))
 	})
 }
 
 func TestBulkWritesDoNotDelayRegistrations(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		const rate = 5
 		p := d.start(podLimits(gossip.Limits{WriteRate: rate}))
 		for p.AddInfo("row", nil, 0) == nil {
@@ -144,7 +144,7 @@ func TestBulkWritesDoNotDelayRegistrations(t *testing.T) {
 			t.Errorf("%d registrations took %v, want no wait", rate, took)
 		}
 		must(t, p.register("api:more"))
-		if time.Since(began) != time.Second/rate {
+		if time.Since(began).Round(time.Microsecond) != time.Second/rate {
 			t.Errorf("one more took %v, want %v", time.Since(began), time.Second/rate)
 		}
 	})
@@ -152,18 +152,18 @@ func TestBulkWritesDoNotDelayRegistrations(t *testing.T) {
 
 // After a restart of all nodes, the first one republishes the entries of all. Only its own count toward its quota.
 func TestRestartKeepsTheQuota(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{podLimits(gossip.Limits{WriterBytes: 20_000})}
 		disks, all := []podOption{podDisk(), podDisk(), podDisk()}, make([]*pod, 3)
 		start := func(i int) {
 			all[i] = d.start(podName(fmt.Sprint("db-", i)), disks[i])
-			time.Sleep(10 * time.Second)
+			t.RunFor(10 * time.Second)
 		}
 		for i := range all {
 			start(i)
 			must(t, all[i].fill(fmt.Sprint("row:", i, ":"), 10, 700))
 		}
-		time.Sleep(5 * time.Second)
+		t.RunFor(5 * time.Second)
 		before := all[0].Status().WriterBytes
 		check := func(when string) {
 			wantCount(t, all, "row:", 30)
@@ -187,16 +187,13 @@ func TestRestartKeepsTheQuota(t *testing.T) {
 
 // A member that joins a cluster that holds more than its limit reports that, and stops no writer at any moment.
 func TestSmallMemberJoinsALargeCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	const rows, size = 200, 4000
 	for name, limit := range map[string]int64{"half the data": rows * size / 2, "almost all the data": rows * size} {
 		t.Run(name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				all := d.grow(3)
 				must(t, all[0].fill("row:", rows, size))
-				time.Sleep(5 * time.Second)
+				t.RunFor(5 * time.Second)
 				results, n := new(census), 0
 				stop := every(50*time.Millisecond, func() {
 					n++
@@ -204,7 +201,7 @@ func TestSmallMemberJoinsALargeCluster(t *testing.T) {
 				})
 				d.rate = 200_000
 				small := d.start(podLimits(gossip.Limits{Bytes: limit}), unawaited)
-				time.Sleep(10 * time.Second)
+				t.RunFor(10 * time.Second)
 				stop()
 				if results.others("<nil>") > 0 {
 					t.Errorf("writes while the small member joined: %v", results)
@@ -213,7 +210,7 @@ func TestSmallMemberJoinsALargeCluster(t *testing.T) {
 				d.rate = 0
 				late := d.start(waitReady)
 				must(t, late.fill("row:late:", rows/2, size))
-				time.Sleep(5 * time.Second)
+				t.RunFor(5 * time.Second)
 				if !small.Status().Incomplete {
 					t.Error("the small member does not report that it is incomplete")
 				}
@@ -222,7 +219,7 @@ func TestSmallMemberJoinsALargeCluster(t *testing.T) {
 				for key := range late.Infos("row:") {
 					must(t, late.Delete(t.Context(), key, nil))
 				}
-				time.Sleep(time.Minute)
+				t.RunFor(time.Minute)
 				wantCount(t, d.running(), "tick:", n)
 				var refused *gossip.LimitError
 				err := late.Put(t.Context(), "large", make([]byte, limit), nil)
@@ -240,40 +237,35 @@ func TestOverfullCluster(t *testing.T) {
 	sizes := []int{3, 12}
 	if os.Getenv("GRAPEVINE_FULL") != "" {
 		sizes = []int{2, 3, 4, 6, 8, 12, 16, 24}
-	} else if testing.Short() {
-		sizes = sizes[:1]
 	}
 	for setting, limits := range reachableLimits {
 		for _, nodes := range sizes {
 			for _, restarts := range []int{0, 1, nodes} {
-				if testing.Short() && restarts == 1 {
-					continue
-				}
 				t.Run(fmt.Sprintf("%s, %d nodes, %d restarts", setting, nodes, restarts), func(t *testing.T) {
-					deploy(t, func(t *testing.T, d *deployment) { testOverfullCluster(t, d, limits, nodes, restarts) })
+					deploy(t, func(t *gossiptest.Sim, d *deployment) { testOverfullCluster(t, d, limits, nodes, restarts) })
 				})
 			}
 		}
 	}
 }
 
-func testOverfullCluster(t *testing.T, d *deployment, limits gossip.Limits, nodes, restarts int) {
+func testOverfullCluster(t *gossiptest.Sim, d *deployment, limits gossip.Limits, nodes, restarts int) {
 	d.with = []podOption{podLimits(limits)}
 	disks, all := make([]podOption, nodes), make([]*pod, nodes)
 	for i := range all {
 		disks[i] = podDisk()
 		all[i] = d.start(podName(fmt.Sprint("db-", i)), disks[i])
 	}
-	time.Sleep(30 * time.Second)
+	t.RunFor(30 * time.Second)
 	usual := d.idleBytes()
 	// The entries expire within a day, so the digests do not cover their contents.
 	keys := d.overfill(all, time.Hour)
 	for i := range restarts {
 		_ = d.close(all[i]) // no peer may be able to confirm its writes
 		all[i] = d.start(podName(fmt.Sprint("db-", i)), disks[i], unawaited)
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 	}
-	time.Sleep(2 * time.Minute)
+	t.RunFor(2 * time.Minute)
 	if got := d.idleBytes(); got > 4*usual {
 		t.Errorf("two idle minutes cost %d bytes, and %d before the cluster was full", got, usual)
 	}
@@ -285,7 +277,7 @@ func testOverfullCluster(t *testing.T, d *deployment, limits gossip.Limits, node
 			must(t, all[nodes/2].Delete(t.Context(), key, nil))
 		}
 	}
-	time.Sleep(3 * time.Minute)
+	t.RunFor(3 * time.Minute)
 	wantCount(t, all, "row:", (len(keys)+2)/3)
 	for _, p := range all {
 		if s := p.Status(); s.Incomplete || s.Lag.Writes != 0 {
@@ -299,11 +291,11 @@ func testOverfullCluster(t *testing.T, d *deployment, limits gossip.Limits, node
 
 // A bulk writer waits for its peers to confirm its writes, which a full peer never does.
 func TestFullMemberDoesNotSlowWriters(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		all := d.grow(2, podLimits(gossip.Limits{Bytes: 2 << 20}))
 		must(t, all[0].fill("row:", 50, 4000))
 		d.start(podLimits(gossip.Limits{Bytes: 100_000}), unawaited)
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		began := time.Now()
 		must(t, all[0].fill("row:more:", 400, 4000))
 		if time.Since(began) > time.Second {
@@ -316,7 +308,7 @@ func TestFullMemberDoesNotSlowWriters(t *testing.T) {
 func TestCountersDoNotUseUpTheReserve(t *testing.T) {
 	for name, limits := range reachableLimits {
 		t.Run(name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				p := d.start(podLimits(limits))
 				p.fillUp("row:", 0)
 				for i := range 200 {
@@ -324,8 +316,8 @@ func TestCountersDoNotUseUpTheReserve(t *testing.T) {
 					must(t, err)
 					c.Add(1)
 				}
-				time.Sleep(time.Second)
-				synctest.Wait() // the refused shares are retried at this instant, and a write can be read while it is queued
+				t.RunFor(time.Second)
+				t.RunFor(0) // the refused shares are retried at this instant, and a write can be read while it is queued
 				if n := p.count("hits:"); n == 0 || n == 200 {
 					t.Errorf("%d of 200 counters were published, want only some", n)
 				}

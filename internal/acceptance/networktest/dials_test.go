@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // With a low MaxPeers, some node usually remains short of links while all others are full. It stops dialing, and the
@@ -13,12 +14,9 @@ import (
 func TestIdleClusterStopsDialing(t *testing.T) {
 	type shape struct{ maxPeers, zones, nodes int }
 	shapes := []shape{{2, 0, 6}, {2, 2, 7}, {3, 0, 9}}
-	if testing.Short() {
-		shapes = shapes[:1]
-	}
 	for _, tc := range shapes {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				s.configure = func(id int, c *gossip.Config) {
 					c.MaxPeers = tc.maxPeers
 					if tc.zones > 0 {
@@ -26,9 +24,9 @@ func TestIdleClusterStopsDialing(t *testing.T) {
 					}
 				}
 				all := s.grow(1, tc.nodes)
-				time.Sleep(30 * time.Second)
+				t.RunFor(30 * time.Second)
 				before := s.dials()
-				time.Sleep(time.Minute)
+				t.RunFor(time.Minute)
 				// A node that has no link to its ring successor checks on it about twice a minute.
 				if dials := s.dials() - before; dials > 6 {
 					t.Errorf("the idle cluster made %d dials in a minute, want at most 6", dials)

@@ -15,7 +15,8 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 func noise(size int) []byte {
@@ -34,26 +35,22 @@ func TestSmallCallsBesideLargeOnes(t *testing.T) {
 		methods           int // the number of methods that the workers share, if it is more than one
 		fromLeaf, toLeaf  bool
 		oneWay            time.Duration
-		isShort           bool
 	}{
-		{name: "requests", request: 60_000, isShort: true},
-		{name: "responses", response: 60_000, isShort: true},
+		{name: "requests", request: 60_000},
+		{name: "responses", response: 60_000},
 		{name: "twenty methods", request: 60_000, methods: 20},
 		{name: "both", request: 60_000, response: 60_000},
 		{name: "long path", request: 60_000, oneWay: 25 * time.Millisecond},
 		{name: "4 MiB requests to a dial-only node", request: large, toLeaf: true},
 		{name: "4 MiB responses to a dial-only node", response: large, fromLeaf: true},
-		{name: "4 MiB requests through a hub", request: large, fromLeaf: true, toLeaf: true, isShort: true},
+		{name: "4 MiB requests through a hub", request: large, fromLeaf: true, toLeaf: true},
 		{name: "4 MiB responses through a hub", response: large, fromLeaf: true, toLeaf: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if !tt.isShort {
-				nodetest.SkipIfShort(t, "transfers 10 MB")
-			}
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				d.buffer = 4 << 20
 				if tt.oneWay > 0 {
-					d.delay = func(_, _ *machine) time.Duration { return tt.oneWay }
+					d.setLatency(tt.oneWay)
 				}
 				d.with = []podOption{servesWhoAmI}
 				d.grow(1) // the hub, whose line has no limit
@@ -101,7 +98,7 @@ func TestSmallCallsBesideLargeOnes(t *testing.T) {
 				took := make([]time.Duration, 100)
 				for i := range took {
 					wg.Go(func() {
-						time.Sleep(duration * time.Duration(i) / 100)
+						t.RunFor(duration * time.Duration(i) / 100)
 						began := time.Now()
 						if err := from.ask(to, 0, time.Minute); err != nil {
 							t.Error(err)
@@ -109,9 +106,9 @@ func TestSmallCallsBesideLargeOnes(t *testing.T) {
 						took[i] = time.Since(began)
 					})
 				}
-				time.Sleep(duration / 2)
+				t.RunFor(duration / 2)
 				must(t, from.AddInfo("news", nil, 0))
-				time.Sleep(300 * time.Millisecond)
+				t.RunFor(300 * time.Millisecond)
 				if _, err := to.GetInfo("news"); err != nil {
 					t.Errorf("a write has not arrived after 300 ms: %v", err)
 				}
@@ -133,8 +130,7 @@ func TestSmallCallsBesideLargeOnes(t *testing.T) {
 
 // A sender that waits for acknowledgments must still fill a path whose round trip takes long, or suddenly takes longer.
 func TestLargeCallsFillALongPath(t *testing.T) {
-	nodetest.SkipIfShort(t, "transfers 30 MB")
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.rate, d.buffer = 20*mbit, 4<<20
 		all := d.grow(2)
 		var received atomic.Int64
@@ -155,11 +151,11 @@ func TestLargeCallsFillALongPath(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(time.Second)
-		d.change(func() { d.delay = func(_, _ *machine) time.Duration { return 150 * time.Millisecond } })
-		time.Sleep(6 * time.Second)
+		t.RunFor(time.Second)
+		t.Impose(fault.Fault{Kind: fault.Slow, Nodes: []int{all[0].id}, Amount: 300}) // 150 ms
+		t.RunFor(6 * time.Second)
 		received.Store(0)
-		time.Sleep(2 * time.Second)
+		t.RunFor(2 * time.Second)
 		if got, want := received.Load(), int64(2*d.rate*9/10); got < want {
 			t.Errorf("%d bytes arrived in two seconds, want at least %d", got, want)
 		}
@@ -167,7 +163,7 @@ func TestLargeCallsFillALongPath(t *testing.T) {
 }
 
 func TestShutdownDeliversLargeResponse(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.rate = 4 * mbit // the response takes two seconds
 		all := d.grow(2)
 		method := calls.NewMethod("large", gossip.Bytes(), gossip.Bytes(), &calls.Options{MaxSize: 1 << 20})
@@ -184,7 +180,7 @@ func TestShutdownDeliversLargeResponse(t *testing.T) {
 
 // Half of the members stop responding. Before gossip has noticed, a query must reach all of the others.
 func TestQueryWhileHalfAreDark(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{servesWhoAmI}
 		all := d.grow(8)
 		slices.SortFunc(all, func(a, b *pod) int { return cmp.Compare(a.GetNodeID(), b.GetNodeID()) })

@@ -5,36 +5,34 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // A deployment is a set of pods on a simulated network, which grapevine.Start runs with its defaults. Each pod has a
 // new name and address. Its seeds are a headless service that lists all pods that exist, ready or not.
 type deployment struct {
-	*wires
-	t    *testing.T
-	rate int         // line rate of the pods that start from now on
-	with []podOption // applied to those pods
-	rng  *rand.Rand  // only for the test's goroutine
+	*network
+	tb   testing.TB  // for helpers that need one; failures go to network.t
+	with []podOption // applied to the pods that start from now on
 	wg   sync.WaitGroup
+	heal func() // ends the partition of isolate
 
 	lock sync.Mutex
 	pods []*pod // the pods that exist
@@ -43,11 +41,12 @@ type deployment struct {
 
 type pod struct {
 	*grapevine.Node
-	m    *machine
-	name string
-	host string // the host name that the pod advertises instead of its address, or ""
-	ipv6 string // a second address on which the pod listens, or ""
-	log  nodetest.Log
+	id      int // the number of its machine
+	process *gossiptest.Process[*grapevine.Node]
+	name    string
+	host    string // the host name that the pod advertises instead of its address, or ""
+	ipv6    string // a second address on which the pod listens, or ""
+	log     nodetest.Log
 
 	offlineUntil time.Time // until then, connections from and to the pod are refused
 	isDialOnly   bool
@@ -97,28 +96,26 @@ func podLimits(l gossip.Limits) podOption {
 	}
 }
 
-// deploy runs f in virtual time, and then stops all pods.
-func deploy(t *testing.T, f func(t *testing.T, d *deployment)) {
+// deploy runs a scenario on a deployment.
+func deploy(t *testing.T, f func(t *gossiptest.Sim, d *deployment)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		w := &wires{machines: map[string]*machine{}, streams: map[*stream]bool{}}
-		d := &deployment{wires: w, t: t, rng: rand.New(rand.NewPCG(1, 2)), byID: map[int]*pod{}}
-		w.noDials = func(_, to *machine) bool { return d.at(to).isDialOnly }
-		defer func() {
-			d.kill(d.running()...)
-			d.wg.Wait()
-			time.Sleep(time.Minute)
-		}()
-		f(t, d)
+	simulate(t, func(n *network) {
+		d := &deployment{network: n, tb: t, heal: func() {}, byID: map[int]*pod{}}
+		d.dropDials(func(_, to int) bool { return d.at(to) != nil && d.at(to).isDialOnly })
+		f(n.t, d)
+		d.kill(d.running()...)
+		d.wg.Wait()
 	})
 }
 
-// at returns the pod on a machine.
-func (d *deployment) at(m *machine) *pod {
+// at returns the pod on a machine, or nil.
+func (d *deployment) at(machine int) *pod {
 	d.lock.Lock()
 	defer d.lock.Unlock()
-	return d.byID[m.id]
+	return d.byID[machine]
 }
+
+func (p *pod) addr() string { return address(p.id).String() }
 
 func (d *deployment) running() []*pod {
 	d.lock.Lock()
@@ -129,7 +126,7 @@ func (d *deployment) running() []*pod {
 func (d *deployment) service(context.Context) (all []transport.Addr, _ error) {
 	for _, p := range d.running() {
 		if !p.isDialOnly {
-			all = append(all, address(p.m.id))
+			all = append(all, address(p.id))
 		}
 	}
 	return all, nil
@@ -142,37 +139,42 @@ func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) erro
 	id := len(d.byID) + 1
 	d.byID[id] = p
 	d.lock.Unlock()
-	p.name = fmt.Sprint("web-", id)
+	p.id, p.name = id, fmt.Sprint("web-", id)
 	cfg := grapevine.Config{Cluster: "prod", Name: p.name, Resolvers: []resolver.Resolver{resolver.Func(d.service)},
-		Logger: p.log.Logger(slog.LevelInfo), Configure: func(c *gossip.Config) { c.Seed = uint64(id) }}
+		Logger: p.log.Logger(slog.LevelInfo), Configure: func(*gossip.Config) {}}
 	for _, o := range slices.Concat(d.with, opts) {
 		o(p, &cfg)
 	}
-	p.m = d.plug(id, address(id).String(), d.rate)
+	d.plug(id)
 	d.lock.Lock()
 	d.pods = append(d.pods, p)
 	d.lock.Unlock()
 	return p, func(ctx context.Context) (err error) {
-		advertised := address(id)
-		if p.host != "" {
-			advertised = transport.MakeAddr("tcp", p.host+":7946")
-		}
-		cfg.Transport, err = streamtransport.Listen("", &streamtransport.Options{
-			Listener: p.m, Advertise: advertised, TLS: p.tls, AllowPlaintext: p.tls == nil,
-			Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) { return d.connect(ctx, p, to.String()) },
+		p.process = d.Launch(p.addr(), func(_ context.Context, h *gossiptest.Host) (*grapevine.Node, error) {
+			return d.startNode(ctx, h, p, cfg)
 		})
-		switch {
-		case err != nil:
-		case p.isUnawaited:
-			p.Node, err = startUnawaited(ctx, cfg)
-		default:
-			p.Node, err = grapevine.Start(ctx, cfg)
-		}
-		if err != nil {
+		if p.Node, err = p.process.Wait(24 * time.Hour); err != nil {
 			d.remove(p)
 		}
 		return err
 	}
+}
+
+// startNode starts the node of p on h.
+func (d *deployment) startNode(ctx context.Context, h *gossiptest.Host, p *pod, cfg grapevine.Config) (_ *grapevine.Node, err error) {
+	advertised := address(p.id)
+	if p.host != "" {
+		advertised = transport.MakeAddr("tcp", p.host+":7946")
+	}
+	cfg.Host = h
+	cfg.Transport, err = listen(h, advertised, p.tls, func(ctx context.Context, addr string) (net.Conn, error) { return d.connect(ctx, h, p, addr) })
+	switch {
+	case err != nil:
+		return nil, err
+	case p.isUnawaited:
+		return startUnawaited(ctx, cfg)
+	}
+	return grapevine.Start(ctx, cfg)
 }
 
 // unawaited makes the start of a pod return once the pod has joined or is alone, even if it is not ready.
@@ -188,7 +190,7 @@ func startUnawaited(ctx context.Context, cfg grapevine.Config) (*grapevine.Node,
 	return n, err
 }
 
-func (d *deployment) connect(ctx context.Context, from *pod, addr string) (net.Conn, error) {
+func (d *deployment) connect(ctx context.Context, h *gossiptest.Host, from *pod, addr string) (net.Conn, error) {
 	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	if time.Now().Before(from.offlineUntil) {
 		return nil, refused
@@ -198,15 +200,15 @@ func (d *deployment) connect(ctx context.Context, from *pod, addr string) (net.C
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}
-		addr = from.balancer().m.addr
+		addr = from.balancer().addr()
 	}
 	for _, p := range d.running() {
 		if addr == p.host+":7946" || addr == p.ipv6 {
-			addr = p.m.addr
+			addr = p.addr()
 		}
 	}
-	c, err := d.dial(ctx, from.m, addr)
-	if err == nil && time.Now().Before(d.at(c.(*conn).out.to).offlineUntil) {
+	c, err := d.dial(ctx, h, addr)
+	if err == nil && time.Now().Before(d.at(machineAt(addr)).offlineUntil) {
 		c.Close()
 		return nil, refused
 	}
@@ -243,13 +245,13 @@ func (d *deployment) grow(n int, opts ...podOption) []*pod {
 				d.t.Error(err)
 			}
 		})
-		time.Sleep(20 * time.Millisecond)
+		d.t.RunFor(20 * time.Millisecond)
 	}
 	wg.Wait()
 	if d.t.Failed() {
 		d.t.FailNow()
 	}
-	time.Sleep(15 * time.Second)
+	d.t.RunFor(15 * time.Second)
 	return all
 }
 
@@ -277,28 +279,28 @@ func (d *deployment) close(p *pod) error {
 // delete removes a pod whose program has ended. Data that it has sent is still delivered.
 func (d *deployment) delete(p *pod) {
 	d.remove(p)
-	d.change(func() { delete(d.machines, p.m.addr) })
+	_ = p.process.Stop() // the caller has the result of the node
+	d.t.Impose(fault.Fault{Kind: fault.Firewall, Nodes: []int{p.id}})
 }
 
 // kill powers the machines of pods off.
 func (d *deployment) kill(all ...*pod) {
-	d.change(func() {
-		for _, p := range all {
-			p.m.off = true
-		}
-	})
-	eachPod(all, func(_ int, p *pod) {
-		if p.Node != nil {
-			_ = p.Close()
-		}
-	})
+	for _, p := range all {
+		d.powerOff(p.id)
+	}
 	d.remove(all...)
 }
 
 // isolate cuts the given pods off from all others, until the next call.
 func (d *deployment) isolate(all ...*pod) {
-	isInside := func(m *machine) bool { return slices.ContainsFunc(all, func(p *pod) bool { return p.m == m }) }
-	d.change(func() { d.cut = func(from, to *machine) bool { return isInside(from) != isInside(to) } })
+	var side []int
+	for _, p := range all {
+		side = append(side, p.id)
+	}
+	d.heal()
+	if len(side) > 0 {
+		d.heal = d.partition(side)
+	}
 }
 
 // eachPod calls f for all pods concurrently.
@@ -388,7 +390,7 @@ func (p *pod) count(prefix string) (n int) {
 
 // fill writes n keys with values of size bytes.
 func (p *pod) fill(prefix string, n, size int) error {
-	return (&server{Gossip: p.Gossip}).fill(prefix, n, size, 0)
+	return fill(p.Gossip, prefix, n, size, 0)
 }
 
 // jobs returns the counter that the tests use.

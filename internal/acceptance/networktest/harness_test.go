@@ -3,34 +3,28 @@ package networktest
 import (
 	"context"
 	"fmt"
+	"iter"
 	"log/slog"
 	"maps"
 	"net"
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-const mbit = 125_000 // one megabit per second, in bytes per second
-
-// site is a set of servers on a simulated network, with the library's default settings. Servers 1 to 3 are the
-// seeds.
+// A site is a set of servers on a network, with the library's default settings. Servers 1 to 3 are the seeds.
 type site struct {
-	*wires
-	t         *testing.T
-	began     time.Time
-	rate      int                            // line rate of the servers that start from now on
-	configure func(id int, c *gossip.Config) // adjusts the configuration of those servers; may be nil
+	*network
+	configure func(id int, c *gossip.Config) // adjusts the configuration of the servers that start from now on; may be nil
 
 	lock   sync.Mutex
 	all    map[int]*server
@@ -40,30 +34,17 @@ type site struct {
 
 type server struct {
 	*gossip.Gossip
-	*machine
-	view *members.View
-	log  nodetest.Log
-	stop func() error
-	gone bool
+	id, machine int
+	process     *gossiptest.Process[nodetest.Started]
+	view        *members.View
+	log         nodetest.Log
+	gone        bool
 }
 
-// play runs f in virtual time, and then stops all servers. The nodes' random seeds are fixed, but the Go scheduler
-// orders simultaneous events, so runs differ slightly.
-func play(t *testing.T, f func(t *testing.T, s *site)) {
+// play runs a scenario on a site.
+func play(t *testing.T, f func(t *gossiptest.Sim, s *site)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		w := &wires{machines: map[string]*machine{}, streams: map[*stream]bool{}}
-		s := &site{wires: w, t: t, began: time.Now(), all: map[int]*server{}, alarms: map[int]int{}}
-		defer func() {
-			s.kill(s.running()...)
-			time.Sleep(time.Minute)
-		}()
-		f(t, s)
-	})
-}
-
-func address(id int) transport.Addr {
-	return transport.MakeAddr("tcp", fmt.Sprintf("10.0.%d.%d:7946", id/250, id%250+1))
+	simulate(t, func(n *network) { f(n.t, &site{network: n, all: map[int]*server{}, alarms: map[int]int{}}) })
 }
 
 func seeds(ids ...int) []resolver.Resolver {
@@ -76,81 +57,76 @@ func seeds(ids ...int) []resolver.Resolver {
 
 func (s *site) start(id int) *server { return s.startAt(id, id) }
 
-// startAt starts the server id at the address that would normally belong to the server at.
+// startAt starts the server id on the machine that would normally belong to the server at.
 func (s *site) startAt(id, at int) *server {
 	s.t.Helper()
-	p := &server{machine: s.plug(id, address(at).String(), s.rate)}
-	tr, err := streamtransport.Listen("", &streamtransport.Options{
-		Listener: p.machine, Advertise: address(at), AllowPlaintext: true,
-		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
-			return s.dial(ctx, p.machine, to.String())
-		},
-	})
-	must(s.t, err)
-	cfg := gossip.Config{ClusterID: "prod", NodeID: gossip.NodeID(id), Transport: tr, Resolvers: seeds(1, 2, 3),
-		Seed:   uint64(id),
-		Logger: p.log.Logger(slog.LevelInfo)}
-	if s.configure != nil {
-		s.configure(id, &cfg)
-	}
-	p.Gossip, err = gossip.New(cfg)
-	must(s.t, err)
-	p.view, err = members.New(p.Gossip, nil)
-	must(s.t, err)
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	events := p.view.Watch(ctx)
-	wg.Go(func() { _ = p.view.Run(ctx) })
-	wg.Go(func() {
-		for e := range events {
-			s.lock.Lock()
-			of := s.all[int(e.Member.NodeID)]
-			if e.Kind == members.Failed && !p.gone && of != nil && !of.gone && (s.blamed == nil || s.blamed(id, of.id)) {
-				s.alarms[of.id]++
-			}
-			s.lock.Unlock()
+	p := &server{id: id, machine: at}
+	s.plug(at)
+	p.process = s.Launch(address(at).String(), func(ctx context.Context, h *gossiptest.Host) (started nodetest.Started, err error) {
+		cfg := h.Config()
+		cfg.ClusterID, cfg.NodeID, cfg.Resolvers, cfg.Logger = "prod", gossip.NodeID(id), seeds(1, 2, 3), p.log.Logger(slog.LevelInfo)
+		cfg.Transport, err = listen(h, address(at), nil, func(ctx context.Context, addr string) (net.Conn, error) { return s.dial(ctx, h, addr) })
+		must(s.t, err)
+		if s.configure != nil {
+			s.configure(id, &cfg)
 		}
+		p.Gossip = nodetest.New(s.t, cfg)
+		p.view, err = members.New(p.Gossip, nil)
+		must(s.t, err)
+		go s.watchAlarms(p, p.view.Watch(ctx))
+		go p.view.Run(ctx)
+		return nodetest.Started{Gossip: p.Gossip, StopRun: p.Start(ctx)}, nil
 	})
-	stop := p.Start(ctx)
-	p.stop = func() error { defer wg.Wait(); defer cancel(); return stop() }
+	_, err := p.process.Wait(time.Minute)
+	must(s.t, err)
 	s.lock.Lock()
+	defer s.lock.Unlock()
 	s.all[id] = p
-	s.lock.Unlock()
 	return p
+}
+
+// watchAlarms counts the running servers that p reports as failed.
+func (s *site) watchAlarms(p *server, events iter.Seq[members.Event]) {
+	for e := range events {
+		s.lock.Lock()
+		of := s.all[int(e.Member.NodeID)]
+		if e.Kind == members.Failed && !p.gone && of != nil && !of.gone && (s.blamed == nil || s.blamed(p.id, of.id)) {
+			s.alarms[of.id]++
+		}
+		s.lock.Unlock()
+	}
 }
 
 // grow starts the servers with IDs from first to last, and waits until the cluster is stable.
 func (s *site) grow(first, last int) (started []*server) {
 	for id := first; id <= last; id++ {
 		started = append(started, s.start(id))
-		time.Sleep(100 * time.Millisecond)
+		s.t.RunFor(100 * time.Millisecond)
 	}
-	time.Sleep(30 * time.Second)
+	s.t.RunFor(30 * time.Second)
 	return started
 }
 
-// kill powers machines off. They send nothing more, so their peers do not learn that the connections are closed.
+// kill powers the machines of servers off.
 func (s *site) kill(all ...*server) {
-	s.change(func() {
-		for _, p := range all {
-			p.off = true
-		}
-	})
-	s.end(all...)
+	s.noteGone(all)
+	for _, p := range all {
+		s.powerOff(p.machine)
+	}
 }
 
 // end stops the processes, while their machines stay up.
 func (s *site) end(all ...*server) {
+	s.noteGone(all)
+	nodetest.Together(s.t, all, func(p *server) { _ = p.process.Stop() })
+}
+
+func (s *site) noteGone(all []*server) {
 	s.lock.Lock()
+	defer s.lock.Unlock()
 	for _, p := range all {
 		p.gone = true
 	}
-	s.lock.Unlock()
-	var wg sync.WaitGroup
-	for _, p := range all {
-		wg.Go(func() { _ = p.stop() })
-	}
-	wg.Wait()
 }
 
 // restart performs one step of a rolling restart. It reports whether the server caught up.
@@ -204,15 +180,19 @@ func (s *site) bytes() (n uint64) {
 	return n
 }
 
-func (p *server) put(t *testing.T, key, value string) {
+func (p *server) put(t *gossiptest.Sim, key, value string) {
 	t.Helper()
 	must(t, p.AddInfo(key, []byte(value), 0))
 }
 
 // fill writes n keys with values of size bytes.
 func (p *server) fill(prefix string, n, size int, ttl time.Duration) error {
+	return fill(p.Gossip, prefix, n, size, ttl)
+}
+
+func fill(g *gossip.Gossip, prefix string, n, size int, ttl time.Duration) error {
 	value := make([]byte, size)
-	return p.AddInfos(context.Background(), func(yield func(string, gossip.Info) bool) {
+	return g.AddInfos(context.Background(), func(yield func(string, gossip.Info) bool) {
 		for i := 0; i < n && yield(fmt.Sprint(prefix, i), gossip.Info{Value: value, TTL: ttl}); i++ {
 		}
 	})
@@ -250,9 +230,9 @@ func (s *site) heartbeats(ttl time.Duration, all ...*server) (stop func() map[in
 				s.lock.Unlock()
 			}
 		})
-		time.Sleep(ttl / 3 / time.Duration(len(all)))
+		s.t.RunFor(ttl / 3 / time.Duration(len(all)))
 	}
-	time.Sleep(2 * ttl)
+	s.t.RunFor(2 * ttl)
 	return func() map[int]int {
 		cancel()
 		wg.Wait()
@@ -304,9 +284,9 @@ func living(all ...*server) error {
 }
 
 // within fails the test unless f returns nil within limit. It reports whether f did.
-func within(t *testing.T, limit time.Duration, what string, f func() error) bool {
+func within(t *gossiptest.Sim, limit time.Duration, what string, f func() error) bool {
 	t.Helper()
-	for began := time.Now(); ; time.Sleep(max(limit/600, 10*time.Millisecond)) {
+	for began := time.Now(); ; t.RunFor(max(limit/600, 10*time.Millisecond)) {
 		err := f()
 		if err == nil {
 			t.Logf("%s: after %v", what, time.Since(began).Round(time.Millisecond))

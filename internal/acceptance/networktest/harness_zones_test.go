@@ -44,9 +44,7 @@ type spread struct {
 
 // newZoned returns a cluster that has started from nothing and has been running for half a minute.
 func newZoned(t *testing.T, seed uint64, l layout) *zoned {
-	if testing.Short() && l.nodes > 30 {
-		t.Skip("too slow for a short run")
-	}
+	sample.Admit(t)
 	if l.zone == nil {
 		l.zone = func(node int) int { return node % 3 }
 	}

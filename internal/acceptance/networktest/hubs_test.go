@@ -10,11 +10,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -26,13 +26,11 @@ const hubs = 3
 // those servers set Config.DialOnly.
 func (s *site) behindNAT(declared bool) *atomic.Int64 {
 	dropped := new(atomic.Int64)
-	s.change(func() {
-		s.noDials = func(_, to *machine) bool {
-			if to.id > hubs {
-				dropped.Add(1)
-			}
-			return to.id > hubs
+	s.dropDials(func(_, to int) bool {
+		if to > hubs {
+			dropped.Add(1)
 		}
+		return to > hubs
 	})
 	s.configure = func(id int, c *gossip.Config) { c.DialOnly = declared && id > hubs }
 	return dropped
@@ -49,14 +47,14 @@ func (s *site) leave(all ...*server) {
 
 // writeOnTime makes each writer write twice a second for the duration d. It fails the test unless every write reaches
 // all the readers within that half second.
-func writeOnTime(t *testing.T, d time.Duration, writers, readers []*server) {
+func writeOnTime(t *gossiptest.Sim, d time.Duration, writers, readers []*server) {
 	t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		value := time.Now().String()
 		for _, p := range writers {
 			p.put(t, fmt.Sprint("config:", p.id), value)
 		}
-		time.Sleep(500 * time.Millisecond)
+		t.RunFor(500 * time.Millisecond)
 		for _, p := range writers {
 			if err := have(fmt.Sprint("config:", p.id), value, readers...); err != nil {
 				t.Errorf("a write is late: %v", err)
@@ -78,14 +76,11 @@ func linkedTo(n int, all ...*server) error {
 // Three servers have open ports, and all others are behind NAT. Every write must arrive on time and no running server
 // may be reported as failed, even while a hub restarts.
 func TestSpokesCanOnlyDialOut(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	spokes := 30 // more than three hubs can hold under MaxPeers
 	if os.Getenv("GRAPEVINE_FULL") != "" {
 		spokes = 200
 	}
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		dropped := s.behindNAT(true)
 		all := s.grow(1, hubs+spokes)
 		must(t, living(all...))
@@ -139,7 +134,7 @@ func TestSpokesCanOnlyDialOut(t *testing.T) {
 // the address of a hub that has left would run out of hubs.
 func TestSpokesFollowARollingUpdateOfTheirHubs(t *testing.T) {
 	for _, renamed := range []int{0, 100} { // added to the ID of each successor
-		play(t, func(t *testing.T, s *site) {
+		play(t, func(t *gossiptest.Sim, s *site) {
 			s.configure = func(id int, c *gossip.Config) { c.DialOnly = id > hubs && id < 100 }
 			spokes := s.grow(1, hubs+3)[hubs:]
 			for id := 1; id <= hubs; id++ {
@@ -153,7 +148,7 @@ func TestSpokesFollowARollingUpdateOfTheirHubs(t *testing.T) {
 }
 
 func TestSpokeFailsWithItsHubs(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.behindNAT(true)
 		spoke := s.grow(1, hubs+6)[hubs]
 		dead := []*server{spoke}
@@ -168,19 +163,19 @@ func TestSpokeFailsWithItsHubs(t *testing.T) {
 }
 
 func TestSpokeLosesItsUplink(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.behindNAT(true)
 		all := s.grow(1, hubs+3)
 		spoke, others := all[len(all)-1], all[:len(all)-1]
 		s.countAlarms(func(by, of int) bool { return by != spoke.id && of != spoke.id })
-		s.change(func() { s.cut = func(from, to *machine) bool { return from.id == spoke.id || to.id == spoke.id } })
+		heal := s.partition([]int{spoke.id})
 		within(t, 10*time.Second, "the spoke is listed as failed", func() error { return living(others...) })
-		time.Sleep(time.Minute)
+		t.RunFor(time.Minute)
 		if !spoke.Status().Partitioned {
 			t.Error("the spoke does not report the partition")
 		}
 		must(t, linkedTo(2, others[hubs:]...))
-		s.change(func() { s.cut = nil })
+		heal()
 		within(t, 15*time.Second, "the spoke is back", func() error {
 			return errors.Join(living(all...), linkedTo(2, spoke))
 		})
@@ -189,7 +184,7 @@ func TestSpokeLosesItsUplink(t *testing.T) {
 }
 
 func TestSpokesAsApplicationsSeeThem(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.behindNAT(true)
 		declare, store := s.configure, new(storage.Memory)
 		s.configure = func(id int, c *gossip.Config) {
@@ -228,7 +223,7 @@ func TestSpokesAsApplicationsSeeThem(t *testing.T) {
 				}
 			}
 		})
-		synctest.Wait() // a watch does not report a member that has left before its replay
+		t.RunFor(0) // a watch does not report a member that has left before its replay
 		s.end(all[0])
 		s.leave(spokes[0])
 		watching.Wait()
@@ -247,7 +242,7 @@ func TestSpokesAsApplicationsSeeThem(t *testing.T) {
 
 // A dial-only server may be reachable after all, and be the only seed of another server.
 func TestSpokeAsSeed(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(id int, c *gossip.Config) {
 			c.DialOnly = id == 4
 			if id == 5 {
@@ -263,11 +258,11 @@ func TestSpokeAsSeed(t *testing.T) {
 }
 
 func TestSpokesWithOneID(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(id int, c *gossip.Config) { c.DialOnly, c.NodeID = id > hubs, min(c.NodeID, hubs+1) }
 		all := s.grow(1, hubs+1)
 		second := s.grow(hubs+2, hubs+2)[0]
-		err := second.stop()
+		err := second.process.Stop()
 		t.Log(err)
 		if !errors.Is(err, gossip.ErrDuplicateNodeID) {
 			t.Errorf("the second process stopped with %v, want ErrDuplicateNodeID", err)
@@ -278,7 +273,7 @@ func TestSpokesWithOneID(t *testing.T) {
 }
 
 func TestFullHubSaysWhy(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		const limit = 24 // more than the 20 connections that a node with this MaxPeers otherwise accepts
 		s.configure = func(id int, c *gossip.Config) {
 			c.DialOnly, c.MaxPeers, c.MaxDialOnlyPeers, c.Resolvers = id > 1, 1, limit, seeds(1)
@@ -301,7 +296,7 @@ func TestFullHubSaysWhy(t *testing.T) {
 }
 
 func TestSpokeWithoutSeedsIsNotReady(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(_ int, c *gossip.Config) { c.DialOnly, c.Resolvers = true, nil }
 		p := s.grow(4, 4)[0]
 		if log := p.log.String(); hook.Of(p).IsConnected() || !strings.Contains(log, "cannot join without seeds") {
@@ -311,18 +306,15 @@ func TestSpokeWithoutSeedsIsNotReady(t *testing.T) {
 }
 
 func TestUndeclaredSpokesAreToldWhatToSet(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	for _, firewalled := range []bool{true, false} {
 		t.Run(fmt.Sprint("firewalled ", firewalled), func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				if firewalled {
 					s.behindNAT(false)
 				}
 				s.configure = func(_ int, c *gossip.Config) { c.MaxPeers = 4 } // so that few servers fill the hubs
 				all := s.grow(1, hubs+14)
-				time.Sleep(30 * time.Second)
+				t.RunFor(30 * time.Second)
 				for what, servers := range map[string][]*server{"hub": all[:hubs], "spoke": all[hubs:]} {
 					advises := func(p *server) bool { return strings.Contains(p.log.String(), "Config.DialOnly") }
 					if got := slices.ContainsFunc(servers, advises); got != firewalled {

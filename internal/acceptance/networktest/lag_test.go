@@ -11,20 +11,10 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
-
-// dropLargePackets drops packets above mtu bytes between the nodes with an ID of at least first and the others.
-func (s *site) dropLargePackets(first, mtu int) {
-	s.change(func() {
-		s.mtu = func(from, to *machine) int {
-			if (from.id >= first) != (to.id >= first) {
-				return mtu
-			}
-			return 0
-		}
-	})
-}
 
 // keepingUp returns an error if any of the nodes reports lag.
 func keepingUp(all ...*server) error {
@@ -37,7 +27,7 @@ func keepingUp(all ...*server) error {
 }
 
 // neverBehind fails the test if any of the nodes has ever logged lag.
-func neverBehind(t *testing.T, all ...*server) {
+func neverBehind(t *gossiptest.Sim, all ...*server) {
 	t.Helper()
 	for _, p := range all {
 		if strings.Contains(p.log.String(), "behind its peers") {
@@ -47,7 +37,7 @@ func neverBehind(t *testing.T, all ...*server) {
 }
 
 // wantVerdict checks that the verdict of the live page, with its details, contains each of the texts.
-func (p *server) wantVerdict(t *testing.T, texts ...string) {
+func (p *server) wantVerdict(t *gossiptest.Sim, texts ...string) {
 	t.Helper()
 	r, w := httptest.NewRequest(http.MethodGet, "http://localhost/state.json", nil), httptest.NewRecorder()
 	r.RemoteAddr = "127.0.0.1:5000"
@@ -73,10 +63,7 @@ func TestLagOnAPathThatDropsLargePackets(t *testing.T) {
 		{"two nodes behind the path", 40, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if testing.Short() && c.origins > 0 {
-				t.Skip("takes too long for -short")
-			}
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				s.grow(1, 4)
 				for i := range c.origins { // each restart adds an origin
 					s.restart(4)
@@ -84,7 +71,7 @@ func TestLagOnAPathThatDropsLargePackets(t *testing.T) {
 				}
 				behind := s.grow(5, 4+c.behind)
 				all, p := s.running(), behind[0]
-				s.dropLargePackets(5, 500)
+				repair := t.Impose(fault.Fault{Kind: fault.MTU, Nodes: between(1, 4), To: between(5, 4+c.behind), Amount: 500})
 				began, value := time.Now(), strings.Repeat("x", 5000)
 				all[0].put(t, "routes", value)
 				within(t, time.Minute, "the stall is reported", func() error {
@@ -98,7 +85,7 @@ func TestLagOnAPathThatDropsLargePackets(t *testing.T) {
 					t.Errorf("Since is %v before the write", began.Sub(since))
 				}
 				for range 70 {
-					time.Sleep(time.Second)
+					t.RunFor(time.Second)
 					if st := p.Status(); !st.Lag.Stalled || st.Lag.Since != since || !hook.Of(p).IsCaughtUp() {
 						t.Fatalf("after %v: Lag = %+v, CaughtUp = %v, want a stall since %v, and true", time.Since(began), st.Lag, hook.Of(p).IsCaughtUp(), since)
 					}
@@ -116,10 +103,10 @@ func TestLagOnAPathThatDropsLargePackets(t *testing.T) {
 					t.Errorf("got %d warnings, want 2: at once, and after a minute", n)
 				}
 
-				s.dropLargePackets(5, 0)
+				repair()
 				within(t, 2*time.Minute, "the value arrives", func() error { return have("routes", value, all...) })
 				within(t, 20*time.Second, "the lag ends", func() error { return keepingUp(all...) })
-				time.Sleep(time.Second)
+				t.RunFor(time.Second)
 				if n := strings.Count(p.log.String(), "no longer behind"); n != 1 {
 					t.Errorf("the recovery was logged %d times, want once", n)
 				}
@@ -129,17 +116,17 @@ func TestLagOnAPathThatDropsLargePackets(t *testing.T) {
 }
 
 func TestNoLagUnderSteadyWritesOrAShortBurst(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.rate = 20 * mbit
-		s.delay = func(_, _ *machine) time.Duration { return 40 * time.Millisecond }
+		s.setLatency(40 * time.Millisecond)
 		all, n := s.grow(1, 4), 0
 		stop := every(30*time.Millisecond, func() {
 			n++
 			_ = all[n%len(all)].AddInfo(fmt.Sprint("load:", n%50), []byte(fmt.Sprint(n)), 0)
 		})
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		must(t, all[0].fill("burst:", 100, 10_000, 0))
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		stop()
 		neverBehind(t, all...)
 	})
@@ -147,13 +134,13 @@ func TestNoLagUnderSteadyWritesOrAShortBurst(t *testing.T) {
 
 // TestLagOnASlowLine follows a node that joins over a slow line, and later falls behind a writer that then crashes.
 func TestLagOnASlowLine(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		writer := s.grow(1, 1)[0]
 		must(t, writer.fill("row:", 400, 10_000, 0)) // takes 16 s on the line
 		s.rate = 2 * mbit
 		p := s.start(2)
 		for left := uint64(500); left > 150; {
-			time.Sleep(3 * time.Second)
+			t.RunFor(3 * time.Second)
 			st := p.Status()
 			if hook.Of(p).IsCaughtUp() || st.Lag.Stalled || st.Lag.Writes == 0 || st.Lag.Writes >= left {
 				t.Fatalf("CaughtUp = %v, Lag = %+v, want a joining node with fewer than %d writes to go", hook.Of(p).IsCaughtUp(), st.Lag, left)
@@ -161,11 +148,11 @@ func TestLagOnASlowLine(t *testing.T) {
 			left = st.Lag.Writes
 			p.wantVerdict(t, "still catching up", "Writes still to arrive")
 		}
-		time.Sleep(20 * time.Second)
+		t.RunFor(20 * time.Second)
 		must(t, keepingUp(p, writer))
 
 		must(t, writer.fill("more:", 1000, 10_000, 0))
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		if st := p.Status(); !hook.Of(p).IsConnected() || !hook.Of(p).IsCaughtUp() || st.Lag.Since.IsZero() || st.Lag.Stalled || st.Lag.Peer != 1 {
 			t.Errorf("IsConnected = %v, CaughtUp = %v, Lag = %+v, want a ready node that is behind and advancing", hook.Of(p).IsConnected(), hook.Of(p).IsCaughtUp(), st.Lag)
 		}
@@ -182,15 +169,15 @@ func TestLagOnASlowLine(t *testing.T) {
 // TestLargeValuesInTransitAreNoStall sends values of which each takes longer to arrive than a node waits for progress. Their
 // fragments count as progress.
 func TestLargeValuesInTransitAreNoStall(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		writer := s.grow(1, 1)[0]
 		s.rate = mbit / 4
 		p := s.start(2)
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		must(t, writer.fill("large:", 4, 500_000, 0)) // each takes 16 s on the line
 		wasBehind := false
 		for second := range 80 {
-			time.Sleep(time.Second)
+			t.RunFor(time.Second)
 			lag := p.Status().Lag
 			if lag.Stalled {
 				t.Fatalf("after %d s, Lag = %+v, want a node that is advancing", second+1, lag)
@@ -204,12 +191,12 @@ func TestLargeValuesInTransitAreNoStall(t *testing.T) {
 }
 
 func TestWithheldEntriesAreReported(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(id int, c *gossip.Config) { c.Limits.Value = 40_000 / id }
 		all := s.grow(1, 2)
 		for _, c := range []struct{ size, want int }{{30_000, 1}, {10, 0}} {
 			all[0].put(t, "state", strings.Repeat("x", c.size))
-			time.Sleep(30 * time.Second)
+			t.RunFor(30 * time.Second)
 			if got := all[1].Status().Withheld; got != c.want {
 				t.Errorf("after a write of %d bytes, Withheld = %d, want %d", c.size, got, c.want)
 			}
@@ -224,9 +211,9 @@ func TestWithheldEntriesAreReported(t *testing.T) {
 // TestProgressEndsWithCatchingUp checks that a node stops showing its progress as soon as it has caught up, rather than
 // at its next check for lag.
 func TestProgressEndsWithCatchingUp(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		must(t, s.grow(1, 1)[0].fill("row:", 60, 10_000, 0)) // takes 2.4 s on the line
-		time.Sleep(10 * time.Second)                         // the first node catches up
+		t.RunFor(10 * time.Second)                           // the first node catches up
 		s.rate = 2 * mbit
 		p := s.start(2)
 		within(t, 5*time.Second, "the node catches up", func() error {

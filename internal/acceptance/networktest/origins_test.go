@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -12,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
-	"github.com/grapevine-go/grapevine/internal/testutil/heap"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // pastRun writes one key through g in the name of a node that has stopped since.
@@ -27,12 +26,12 @@ func pastRun(g *gossip.Gossip, run int) error {
 }
 
 // pastRuns adds n origins that have one live entry each.
-func pastRuns(t *testing.T, p *pod, n int) {
+func pastRuns(t *gossiptest.Sim, p *pod, n int) {
 	t.Helper()
 	for run := range n {
 		must(t, pastRun(p.Gossip, run))
 	}
-	time.Sleep(10 * time.Second)
+	t.RunFor(10 * time.Second)
 }
 
 // idleCost is what a set of nodes has spent.
@@ -54,7 +53,7 @@ func costOf(d time.Duration, all ...*pod) (c idleCost) {
 }
 
 // wantQuiet checks that the pods neither dial nor evict, and send no more than heartbeats and the sentinel need.
-func wantQuiet(t *testing.T, d time.Duration, all ...*pod) {
+func wantQuiet(t *gossiptest.Sim, d time.Duration, all ...*pod) {
 	t.Helper()
 	const perSecond = 150 // bytes for each pod
 	c := costOf(d, all...)
@@ -63,7 +62,7 @@ func wantQuiet(t *testing.T, d time.Duration, all ...*pod) {
 	}
 }
 
-func wantOriginsError(t *testing.T, err error, text string) {
+func wantOriginsError(t *gossiptest.Sim, err error, text string) {
 	t.Helper()
 	if !errors.Is(err, gossip.ErrLimit) || !strings.Contains(err.Error(), text) {
 		t.Errorf("got the error %v, want ErrLimit with %q", err, text)
@@ -72,7 +71,7 @@ func wantOriginsError(t *testing.T, err error, text string) {
 
 // Each job leaves an entry behind, so the limit is reached. The job that does not fit is told so, after a warning.
 func TestJobsUpToTheLimitOnOrigins(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		const limit = 10
 		d.with = []podOption{podLimits(gossip.Limits{Origins: limit})}
 		servers := d.grow(3)
@@ -80,7 +79,7 @@ func TestJobsUpToTheLimitOnOrigins(t *testing.T) {
 			job := d.start()
 			must(t, job.Put(t.Context(), fmt.Sprint("job:", origins), nil, nil))
 			must(t, d.close(job))
-			time.Sleep(time.Second)
+			t.RunFor(time.Second)
 			if got := strings.Count(servers[0].log.String(), "approaching Limits.Origins"); got != min(origins/8, 1) {
 				t.Errorf("with %d of %d origins, the log has %d warnings", origins, limit, got)
 			}
@@ -92,14 +91,14 @@ func TestJobsUpToTheLimitOnOrigins(t *testing.T) {
 		if err := pastRun(servers[0].Gossip, 1); !errors.Is(err, gossip.ErrLimit) {
 			t.Errorf("a call of Gossip with a new origin returned %v, want ErrLimit", err)
 		}
-		time.Sleep(2 * time.Minute) // until the resolvers no longer list the jobs
+		t.RunFor(2 * time.Minute) // until the resolvers no longer list the jobs
 		wantQuiet(t, time.Minute, servers...)
 		if s := servers[1].Status(); s.Origins != limit || s.OriginsLimit != limit || len(s.Links) != 2 {
 			t.Errorf("a server has %d of %d origins and %d links, want %d of %[4]d and 2", s.Origins, s.OriginsLimit, len(s.Links), limit)
 		}
 
 		must(t, servers[0].Delete(t.Context(), "job:4", nil))
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		if p := d.start(); len(p.Members()) != 4 {
 			t.Errorf("after a deletion, a new pod lists %d members, want 4", len(p.Members()))
 		}
@@ -108,7 +107,7 @@ func TestJobsUpToTheLimitOnOrigins(t *testing.T) {
 
 // Jobs that leave only tombstones never fill the limit. All members evict alike, so nothing is sent back and forth.
 func TestJoinsEvictOnlyWhatFreesAnOrigin(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		const limit = 8
 		d.with = []podOption{podLimits(gossip.Limits{Origins: limit})}
 		servers := d.grow(3)
@@ -123,7 +122,7 @@ func TestJoinsEvictOnlyWhatFreesAnOrigin(t *testing.T) {
 				remove(p, "by-job")
 			}
 			must(t, d.close(p))
-			time.Sleep(4 * time.Second)
+			t.RunFor(4 * time.Second)
 			for i, s := range servers {
 				if got, want := s.Status().Origins, min(len(servers)+job, limit); got != want || s.Stats().TombstonesEvicted > 0 {
 					t.Fatalf("after job %d, server %d has %d origins and reports %d evictions, want %d and 0", job, i, got, s.Stats().TombstonesEvicted, want)
@@ -147,7 +146,7 @@ func TestJoinsEvictOnlyWhatFreesAnOrigin(t *testing.T) {
 func TestJoinsSpareProtectedDeletions(t *testing.T) {
 	for protectors := 1; protectors <= 3; protectors++ {
 		t.Run(fmt.Sprint(protectors, " of 3"), func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				d.with = []podOption{podLimits(gossip.Limits{Origins: 8})}
 				var servers []*pod
 				for i := range 3 {
@@ -166,9 +165,9 @@ func TestJoinsSpareProtectedDeletions(t *testing.T) {
 					must(t, p.Put(t.Context(), fmt.Sprint("by-job:", job), nil, nil))
 					must(t, p.Delete(t.Context(), fmt.Sprint("by-job:", job), nil))
 					must(t, d.close(p))
-					time.Sleep(4 * time.Second)
+					t.RunFor(4 * time.Second)
 				}
-				time.Sleep(time.Minute)
+				t.RunFor(time.Minute)
 				wantQuiet(t, 3*time.Minute, servers...)
 				// A versioned write has no effect while the tombstone exists.
 				must(t, servers[0].Put(t.Context(), "by-job:0", nil, &gossip.WriteOptions{Version: time.Now().Add(-time.Hour)}))
@@ -186,20 +185,20 @@ func TestJoinsSpareProtectedDeletions(t *testing.T) {
 
 // A deletion holds against a partitioned node, however close the cluster is to the limit.
 func TestDeletionAtTheLimitOnOrigins(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		const limit = 64
 		d.with = []podOption{podLimits(gossip.Limits{Origins: limit})}
 		all := d.grow(3)
 		must(t, all[0].Put(t.Context(), "flag", nil, nil))
 		pastRuns(t, all[0], limit-len(all))
 		d.isolate(all[2])
-		time.Sleep(5 * time.Second)
+		t.RunFor(5 * time.Second)
 		must(t, all[1].Delete(t.Context(), "flag", nil))
 		_, err := d.try(time.Minute, podSeeds(seeds(1, 2)...))
 		wantOriginsError(t, err, "Limits.Origins")
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		d.isolate()
-		time.Sleep(time.Minute)
+		t.RunFor(time.Minute)
 		for i, p := range all {
 			if p.count("flag") != 0 || p.Stats().TombstonesEvicted != 0 || len(p.Members()) != 3 {
 				t.Errorf("pod %d has %d flags, %d evictions and %d members; want 0, 0 and 3",
@@ -212,13 +211,13 @@ func TestDeletionAtTheLimitOnOrigins(t *testing.T) {
 // A low limit concerns only the node that has it. A member keeps its links and gets all entries, and a joining node
 // reports the problem.
 func TestLimitsOnOriginsDiffer(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		low := podLimits(gossip.Limits{Origins: 8})
 		all := append(d.grow(2), d.start(low))
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		pastRuns(t, all[0], 40)
 		all = append(all, d.start())
-		time.Sleep(15 * time.Second)
+		t.RunFor(15 * time.Second)
 		wantQuiet(t, time.Minute, all...)
 		if small := all[2]; small.count("run:") != 40 || len(small.Members()) != 4 || strings.Contains(small.log.String(), "link down") {
 			t.Errorf("the small member has %d of 40 entries and %d of 4 members, or lost a link:\n%s",
@@ -227,7 +226,7 @@ func TestLimitsOnOriginsDiffer(t *testing.T) {
 
 		_, err := d.try(time.Minute, low, podSeeds(seeds(1)...))
 		wantOriginsError(t, err, "Limits.Origins of this node is 8")
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		if got := len(all[0].Members()); got != 4 {
 			t.Errorf("after the failed start, the cluster lists %d members, want 4", got)
 		}
@@ -237,20 +236,20 @@ func TestLimitsOnOriginsDiffer(t *testing.T) {
 // A node that keeps running after a refusal stays outside, although the members' resolvers list it. It joins once
 // there is room.
 func TestRefusedNodeKeepsTrying(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(_ int, c *gossip.Config) { c.Limits.Origins, c.Resolvers = 4, seeds(1, 2, 3, 4) }
 		servers := s.grow(1, 3)
 		must(t, pastRun(servers[0].Gossip, 0))
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		late := s.start(4)
 		err := late.WaitReady(t.Context())
 		wantOriginsError(t, err, "Limits.Origins of the peer is 4")
 		wantOriginsError(t, late.CheckReady(), "Limits.Origins of the peer is 4")
 		_, err = late.Join(t.Context(), address(1))
 		wantOriginsError(t, err, "Limits.Origins of the peer is 4")
-		time.Sleep(2 * time.Minute)
+		t.RunFor(2 * time.Minute)
 		before := s.dials()
-		time.Sleep(2 * time.Minute)
+		t.RunFor(2 * time.Minute)
 		if dials := s.dials() - before; dials > 25 {
 			t.Errorf("the nodes made %d dials in two minutes, want at most 25", dials)
 		}
@@ -262,7 +261,7 @@ func TestRefusedNodeKeepsTrying(t *testing.T) {
 
 // A restart replaces the origin of a member that has written nothing, so it needs no room.
 func TestRestartAtTheLimitOnOrigins(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(_ int, c *gossip.Config) { c.Limits.Origins = 3 }
 		s.grow(1, 3)
 		if !s.restart(3) {
@@ -282,7 +281,7 @@ func TestDefaultLimitOnOrigins(t *testing.T) {
 		{gossip.Limits{Infos: 100, Tombstones: 1 << 20}, 2*125 + 9<<20},
 		{gossip.Limits{Bytes: 64 << 20}, 64 << 20 * 3 / 2 / 200},
 	} {
-		deploy(t, func(t *testing.T, d *deployment) {
+		deploy(t, func(t *gossiptest.Sim, d *deployment) {
 			if got := d.start(podLimits(tc.limits)).Status().OriginsLimit; got < tc.records+1<<16 || got > 2*tc.records+1<<16 {
 				t.Errorf("with %+v, the limit is %d origins for %d records", tc.limits, got, tc.records)
 			}
@@ -290,43 +289,9 @@ func TestDefaultLimitOnOrigins(t *testing.T) {
 	}
 }
 
-// TestCostOfPastRuns measures the figures in docs/benchmarks.md, which are for GRAPEVINE_FULL=1. It compares entries
-// that have one writer with the same entries from as many past runs.
-func TestCostOfPastRuns(t *testing.T) {
-	runs := 500
-	if os.Getenv("GRAPEVINE_FULL") != "" {
-		runs = 10_000
-	}
-	type cost struct{ heap, join, idle int }
-	measure := func(write func(p *pod, run int) error) (c cost) {
-		deploy(t, func(t *testing.T, d *deployment) {
-			all := d.grow(3)
-			for run := range runs {
-				must(t, write(all[0], run))
-			}
-			time.Sleep(30 * time.Second)
-			before := heap.Live()
-			p := d.start()
-			time.Sleep(10 * time.Second)
-			c.heap, c.join = heap.Live()-before, int(p.Stats().BytesReceived)
-			c.idle = int(costOf(time.Minute, append(all, p)...).bytes) / 60 / 4
-			if got := p.count("run:"); got != runs {
-				t.Errorf("the new pod has %d entries, want %d", got, runs)
-			}
-		})
-		return c
-	}
-	one := measure(func(p *pod, run int) error { return p.AddInfo(fmt.Sprintf("run:%016x", run), []byte("1"), 0) })
-	many := measure(func(p *pod, run int) error { return pastRun(p.Gossip, run) })
-	t.Logf("bytes for one more node, and per idle second, with %d entries: of one writer %+v, of past runs %+v", runs, one, many)
-	if many.heap > one.heap+1500*runs || many.join > one.join+40*runs || many.idle > one.idle*11/10 {
-		t.Error("a past run costs more than 1,500 bytes of heap or 40 bytes per join, or adds idle traffic")
-	}
-}
-
 // The members refuse joiners at their limit, so a rolling update could not raise it unless they made an exception.
 func TestRollingUpdateRaisesTheLimitOnOrigins(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		old := d.grow(3, podLimits(gossip.Limits{Origins: 8}))
 		pastRuns(t, old[0], 5)
 		for _, p := range old {

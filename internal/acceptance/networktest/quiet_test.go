@@ -102,6 +102,7 @@ func TestQuietLinksBehindIdleTimeout(t *testing.T) {
 		{name: "turned off", timeout: 1100 * time.Millisecond, quiet: time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			sample.Admit(t)
 			nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
 				proxy := &idleProxy{timeout: tt.timeout, isSilent: tt.isSilent}
 				var logs []*nodetest.Log
@@ -242,6 +243,7 @@ func TestShortStallLeavesIdleTrafficLow(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			sample.Admit(t)
 			seeds := 20
 			if os.Getenv("GRAPEVINE_FULL") == "" {
 				seeds = 1

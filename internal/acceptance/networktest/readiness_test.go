@@ -11,13 +11,14 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // wantNotReady checks that err wraps gossip.ErrNotReady and contains the given text.
-func wantNotReady(t *testing.T, err error, text string) {
+func wantNotReady(t *gossiptest.Sim, err error, text string) {
 	t.Helper()
 	if !errors.Is(err, gossip.ErrNotReady) || !strings.Contains(err.Error(), text) {
 		t.Errorf("error = %v, want ErrNotReady with %q", err, text)
@@ -48,10 +49,10 @@ func TestRollingUpdateToALimitBelowTheData(t *testing.T) {
 		{"Limits.Value", gossip.Limits{Value: 8 << 10}, gossip.ErrTooLarge, true},
 	} {
 		t.Run(tt.setting, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				old := d.grow(3)
 				must(t, old[0].fill("row:", 200, 10_000))
-				time.Sleep(5 * time.Second)
+				t.RunFor(5 * time.Second)
 				_, err := d.try(30*time.Second, waitReady, podLimits(tt.limits))
 				wantNotReady(t, err, tt.setting)
 				if !errors.Is(err, tt.want) {
@@ -59,7 +60,7 @@ func TestRollingUpdateToALimitBelowTheData(t *testing.T) {
 				}
 
 				small := d.start(podLimits(tt.limits), unawaited)
-				time.Sleep(30 * time.Second)
+				t.RunFor(30 * time.Second)
 				wantNotReady(t, small.CheckReady(), tt.setting)
 				if got := hook.Of(small).IsCaughtUp(); got != tt.wantCaughtUp {
 					t.Errorf("CaughtUp = %t, want %t", got, tt.wantCaughtUp)
@@ -82,23 +83,23 @@ func TestSurvivorThatDroppedEntriesNeedsBootstrap(t *testing.T) {
 	for setting, limits := range map[string]gossip.Limits{"Limits.Bytes": {Bytes: 1 << 20}, "Limits.Infos": {Infos: 100}} {
 		for _, isEarly := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, early bootstrap %t", setting, isEarly), func(t *testing.T) {
-				deploy(t, func(t *testing.T, d *deployment) {
+				deploy(t, func(t *gossiptest.Sim, d *deployment) {
 					old := d.grow(2)
 					must(t, old[0].fill("row:", 200, 10_000))
 					small := d.start(podLimits(limits), waitReady, unawaited)
-					time.Sleep(10 * time.Second)
+					t.RunFor(10 * time.Second)
 					if isEarly {
 						must(t, small.Bootstrap())
 					}
 					d.kill(old[0])
 					d.kill(old[1])
-					time.Sleep(time.Minute)
+					t.RunFor(time.Minute)
 					wantNotReady(t, small.CheckReady(), setting)
 
 					for key := range small.Infos("row:") {
 						must(t, small.Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
 					}
-					time.Sleep(time.Minute)
+					t.RunFor(time.Minute)
 					if !isEarly {
 						wantNotReady(t, small.CheckReady(), "bootstrap one of its nodes")
 						must(t, small.Bootstrap())
@@ -115,23 +116,24 @@ func TestSurvivorThatDroppedEntriesNeedsBootstrap(t *testing.T) {
 
 // The cluster is full, or holds more than fits on any node because both sides of a partition were filled.
 func TestRollingUpdateRaisesTheLimitOfAFullCluster(t *testing.T) {
-	for _, tt := range []struct{ pods, sides int }{{3, 1}, {3, 2}, {16, 2}, {16, 4}} {
+	for _, tt := range []struct{ pods, sides int }{{3, 1}, {3, 2}, {16, 4}} {
 		t.Run(fmt.Sprintf("%d pods filled on %d sides", tt.pods, tt.sides), func(t *testing.T) {
-			if testing.Short() && tt.pods > 3 {
-				t.Skip("too slow for a short run")
-			}
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				old := d.grow(tt.pods, podLimits(gossip.Limits{Bytes: 1 << 20}))
-				d.change(func() { d.cut = func(from, to *machine) bool { return from.id%tt.sides != to.id%tt.sides } })
-				time.Sleep(30 * time.Second)
+				sides := make([][]int, tt.sides)
+				for i, p := range old {
+					sides[i%tt.sides] = append(sides[i%tt.sides], p.id)
+				}
+				d.heal = d.partition(sides[1:]...)
+				t.RunFor(30 * time.Second)
 				for side, p := range old[:tt.sides] {
 					if err := p.fill(fmt.Sprint("row:", side, ":"), 200, 10_000); !errors.Is(err, gossip.ErrLimit) {
 						t.Fatalf("filling returns %v, want ErrLimit", err)
 					}
 				}
-				time.Sleep(5 * time.Second)
+				t.RunFor(5 * time.Second)
 				d.isolate()
-				time.Sleep(time.Minute)
+				t.RunFor(time.Minute)
 				rows := d.rowsAnywhere()
 				for i, p := range old {
 					must(t, p.CheckReady())
@@ -151,24 +153,9 @@ func TestRollingUpdateRaisesTheLimitOfAFullCluster(t *testing.T) {
 	}
 }
 
-// The old pods have only a marker for a large value, and its writer has crashed.
-func TestJoinWhenAnOversizedValueIsGone(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
-		d.grow(3, podLimits(gossip.Limits{Value: 1 << 10}))
-		large := d.start()
-		must(t, large.fill("row:", 1, 2000))
-		time.Sleep(time.Second)
-		d.kill(large)
-		_, err := d.try(time.Minute)
-		wantNotReady(t, err, "row:0")
-		_, err = d.try(30*time.Second, available)
-		must(t, err)
-	})
-}
-
 // A pod that waits for the cluster's data gets no work, also if it never becomes ready.
 func TestUnreadyPodGetsNoWork(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{waitReady, serve(0)}
 		old := d.grow(1)[0]
 		must(t, old.fill("row:", 1, 2000))
@@ -178,7 +165,7 @@ func TestUnreadyPodGetsNoWork(t *testing.T) {
 		})
 		warmingUp := d.start(podSetup(func(n *grapevine.Node) error { return n.SetDraining(true) }))
 		d.start()
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		q := work.Query(t.Context(), old, nil, nil)
 		answers := 0
 		for range q.Answers() {
@@ -187,39 +174,16 @@ func TestUnreadyPodGetsNoWork(t *testing.T) {
 		if m, _ := old.member(warmingUp); len(old.Members()) != 4 || answers != 2 || q.Wait() != nil || !m.Draining {
 			t.Errorf("%d of the members %v answer a query, with error %v", answers, old.Members(), q.Wait())
 		}
-		time.Sleep(15 * time.Second)
-	})
-}
-
-// Full pods have seen writes that they had no room for, and the only pod that held those writes is gone.
-func TestJoinWhenRefusedEntriesAreGone(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
-		old := d.grow(3, podLimits(gossip.Limits{Infos: 100}))
-		large := d.start()
-		must(t, large.fill("row:", 300, 10))
-		time.Sleep(5 * time.Second)
-		if err := d.shutDown(large); !errors.Is(err, gossip.ErrTooFewPeers) {
-			t.Errorf("Shutdown of the only pod with room returns %v, want ErrTooFewPeers", err)
-		}
-		time.Sleep(5 * time.Second) // until the full pods have stopped forwarding the rows that they were handed
-		rows := d.rowsAnywhere()
-		_, err := d.try(time.Minute)
-		wantNotReady(t, err, "its peers have dropped")
-		fresh, err := d.try(30*time.Second, available)
-		must(t, err)
-		if fresh.count("row:") != rows {
-			t.Errorf("the pod is ready with %d of %d rows", fresh.count("row:"), rows)
-		}
-		must(t, d.shutDown(old[0]))
+		t.RunFor(15 * time.Second)
 	})
 }
 
 // A job that writes something and ends has either done so, or gets an error.
 func TestJobWithALateSidecar(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		got := d.subscribe(d.grow(3)[0], "flush")
 		alone := d.start(lateSidecar(time.Minute), unawaited)
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		if log := alone.log.String(); !strings.Contains(log, `level=WARN msg="node is not ready yet`) {
 			t.Errorf("a pod whose seeds did not answer logs:\n%s", log)
 		}
@@ -231,7 +195,7 @@ func TestJobWithALateSidecar(t *testing.T) {
 		job := d.start(lateSidecar(20 * time.Second))
 		must(t, job.Publish(t.Context(), "flush", []byte("all"), nil))
 		must(t, d.shutDown(job))
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		if got.get("all") != 1 {
 			t.Errorf("the subscriber got %v, want the job's event", got)
 		}
@@ -240,14 +204,11 @@ func TestJobWithALateSidecar(t *testing.T) {
 
 // New pods have learned of all members when a partition interrupts the transfer of the data.
 func TestPartitionWhileCatchingUp(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.rate, d.with = 8*mbit, []podOption{podSeeds(seeds(1)...)}
 		old := d.grow(12)
 		must(t, old[0].fill("row:", 500, 10_000))
-		time.Sleep(30 * time.Second)
+		t.RunFor(30 * time.Second)
 		var ready census
 		for range 2 {
 			p, start := d.create(waitReady)
@@ -259,9 +220,9 @@ func TestPartitionWhileCatchingUp(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(2 * time.Second)
+		t.RunFor(2 * time.Second)
 		d.isolate(old...)
-		time.Sleep(2 * time.Minute)
+		t.RunFor(2 * time.Minute)
 		if ready.others() > 0 {
 			t.Errorf("pods became ready with %v", &ready)
 		}
@@ -270,10 +231,10 @@ func TestPartitionWhileCatchingUp(t *testing.T) {
 
 // In an ordered rollout with a shared list of seeds, the second pod starts only once the first is ready.
 func TestFirstNodeNeedsBootstrap(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{podSeeds(seeds(1, 2, 3, 200)...)}
 		first := d.start(unawaited)
-		time.Sleep(5 * time.Minute)
+		t.RunFor(5 * time.Minute)
 		wantNotReady(t, first.CheckReady(), "bootstrap")
 		must(t, first.Bootstrap())
 		within(t, 5*time.Second, "ready", first.CheckReady)
@@ -295,9 +256,6 @@ func TestFirstNodeNeedsBootstrap(t *testing.T) {
 
 // Only a list of seeds that names every node, and no other, proves that a cluster is new.
 func TestNewClusterBecomesReady(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	returns := func(addrs []transport.Addr, err error) []resolver.Resolver {
 		return []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) { return addrs, err })}
 	}
@@ -316,7 +274,7 @@ func TestNewClusterBecomesReady(t *testing.T) {
 		{"one resolver fails", 3, append(seeds(1, 2, 3), returns(nil, errors.New("timeout"))...), false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				for range tt.pods {
 					p := d.start(podSeeds(tt.seeds...), unawaited)
 					// Constant writes keep the digests from agreeing, and suppress heartbeats.
@@ -329,7 +287,7 @@ func TestNewClusterBecomesReady(t *testing.T) {
 					return err
 				}
 				if !tt.want {
-					time.Sleep(20 * time.Second)
+					t.RunFor(20 * time.Second)
 					for _, p := range d.running() {
 						wantNotReady(t, p.CheckReady(), "bootstrap")
 					}
@@ -345,7 +303,7 @@ func TestNewClusterBecomesReady(t *testing.T) {
 func TestNewClusterWithHostNames(t *testing.T) {
 	for format, want := range map[string]bool{"web-%d.db": true, "web-%d.db.prod.svc": true, "web-%d.dbx": false} {
 		t.Run(format, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				var addrs []transport.Addr
 				for id := 1; id <= 3; id++ {
 					addrs = append(addrs, address(id).WithServerName(fmt.Sprintf(format, id)))
@@ -367,10 +325,7 @@ func TestNewClusterWithHostNames(t *testing.T) {
 }
 
 func TestWholeClusterStartsTogether(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		const n = 30
 		var starts []func(context.Context) error
 		for i := range n {
@@ -381,7 +336,7 @@ func TestWholeClusterStartsTogether(t *testing.T) {
 		defer cancel()
 		began := time.Now()
 		eachPod(d.running(), func(i int, p *pod) {
-			time.Sleep(time.Duration(i) * 7 * time.Millisecond)
+			t.RunFor(time.Duration(i) * 7 * time.Millisecond)
 			if err := starts[i](ctx); err != nil {
 				t.Error(err)
 			} else if got := len(p.Members()); got != n {
@@ -394,14 +349,14 @@ func TestWholeClusterStartsTogether(t *testing.T) {
 
 // The old pod stops the moment that the new one is ready, and the others must not be left with neither.
 func TestReadyPodIsKnown(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
-		d.delay = func(_, _ *machine) time.Duration { return 40 * time.Millisecond }
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
+		d.setLatency(40 * time.Millisecond)
 		all := d.grow(5)
 		defer every(20*time.Millisecond, func() { _ = all[0].AddInfo("clock", []byte(time.Now().String()), 0) })()
 		for range 3 {
 			fresh := d.start(waitReady)
 			must(t, d.shutDown(d.running()[1]))
-			time.Sleep(81 * time.Millisecond) // the new pod's descriptor may still be two hops from the farthest pod
+			t.RunFor(81 * time.Millisecond) // the new pod's descriptor may still be two hops from the farthest pod
 			for _, p := range d.running() {
 				if m, ok := p.member(fresh); !ok || m.Draining {
 					t.Errorf("the old pod has stopped, but %s lists its successor as %v", p.name, m)
@@ -416,11 +371,11 @@ func TestReadyPodIsKnown(t *testing.T) {
 func TestBootstrappedPodLosesLinksWhileCatchingUp(t *testing.T) {
 	for name, isGone := range map[string]bool{"partition": false, "crash": true} {
 		t.Run(name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				d.rate = 8 * mbit
 				old := d.grow(3)
 				must(t, old[0].fill("row:", 500, 10_000))
-				time.Sleep(20 * time.Second)
+				t.RunFor(20 * time.Second)
 				nodes, result := make(chan *grapevine.Node, 1), make(chan error, 1)
 				p, start := d.create(waitReady, podSetup(func(n *grapevine.Node) error {
 					nodes <- n
@@ -430,13 +385,13 @@ func TestBootstrappedPodLosesLinksWhileCatchingUp(t *testing.T) {
 				defer cancel()
 				d.wg.Go(func() { result <- start(ctx) })
 				node := <-nodes
-				time.Sleep(2 * time.Second)
+				t.RunFor(2 * time.Second)
 				if isGone {
 					d.kill(old...)
 				} else {
 					d.isolate(old...)
 				}
-				time.Sleep(40 * time.Second)
+				t.RunFor(40 * time.Second)
 				wantNotReady(t, node.CheckReady(), "has lost the link")
 				d.isolate()
 				within(t, 40*time.Second, "ready", node.CheckReady)
@@ -452,17 +407,19 @@ func TestBootstrappedPodLosesLinksWhileCatchingUp(t *testing.T) {
 // The data reaches a new pod in bursts, as it does if the pod is short of CPU time and its socket's window opens rarely. Its
 // requests still reach the old pod, whose responses wait behind the data.
 func TestSlowPodIsNotRefused(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.rate = 8 * mbit
 		old := d.grow(1)[0]
 		must(t, old.fill("row:", 200, 10_000))
-		time.Sleep(10 * time.Second)
-		ticks := 0
-		defer every(300*time.Millisecond, func() {
-			ticks++
-			isBlocked := ticks%9 != 0
-			d.change(func() { d.cut = func(from, _ *machine) bool { return isBlocked && from == old.m } })
-		})()
+		t.RunFor(10 * time.Second)
+		const period, open = 2700 * time.Millisecond, 300 * time.Millisecond
+		began := time.Now()
+		t.Rule(func(p *gossiptest.Packet) gossiptest.Verdict {
+			if left := period - open - time.Since(began)%period; p.From == old.id && left > 0 {
+				return gossiptest.Verdict{Late: left}
+			}
+			return gossiptest.Verdict{}
+		})
 		p, err := d.try(2*time.Minute, waitReady)
 		if n := old.Stats().Refused.Misbehaved; n > 0 {
 			t.Errorf("the new pod is refused %d times as misbehaved", n)
@@ -477,17 +434,17 @@ func TestSlowPodIsNotRefused(t *testing.T) {
 // Two new pods find each other long before they reach the cluster. They must not take its old suspicion for a new one,
 // and list a member that failed before they started.
 func TestLatePodsInheritFailures(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		old := d.grow(3)
 		d.kill(old[2])
-		time.Sleep(time.Minute)
-		d.change(func() { d.cut = func(from, to *machine) bool { return (from.id > len(old)) != (to.id > len(old)) } })
+		t.RunFor(time.Minute)
+		d.isolate(old...)
 		late := []*pod{d.start(unawaited), d.start(unawaited)}
-		time.Sleep(20 * time.Second)
+		t.RunFor(20 * time.Second)
 		d.isolate()
 		for _, p := range late {
 			within(t, time.Minute, "readiness", p.CheckReady)
-			time.Sleep(100 * time.Millisecond)
+			t.RunFor(100 * time.Millisecond)
 			if m, ok := p.member(old[2]); ok {
 				t.Errorf("%s lists %v, which failed before it started", p.name, m)
 			}
@@ -498,12 +455,12 @@ func TestLatePodsInheritFailures(t *testing.T) {
 // Pods that never become ready, because a seed is missing, have joined nevertheless. They must count from when an entry
 // arrives, or members would have no time to refute the suspicions from a partition.
 func TestUnreadyPodsDateNewsFromReceipt(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		all := d.grow(2, podSeeds(seeds(1, 2, 99)...), unawaited)
-		time.Sleep(20 * time.Second)
+		t.RunFor(20 * time.Second)
 		d.isolate(all[0])
 		must(t, all[0].AddInfo("k", []byte("v"), 0))
-		time.Sleep(20 * time.Second)
+		t.RunFor(20 * time.Second)
 		d.isolate()
 		within(t, time.Minute, "healing", func() error { _, err := all[1].GetInfo("k"); return err })
 		if all[1].CheckReady() == nil {

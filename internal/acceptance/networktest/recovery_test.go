@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -50,7 +51,7 @@ func TestRememberedPeersAreAsked(t *testing.T) {
 		{"availability", 1, 0, available},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				must(t, d.grow(3, podSeeds(seeds(1, 2, 3)...))[0].fill("row:", 100, 100))
 				var again [][]podOption
 				var gone []*pod
@@ -60,7 +61,7 @@ func TestRememberedPeersAreAsked(t *testing.T) {
 					listed := []int{4 + tt.pods, 3 + 2*tt.pods}
 					again = append(again, append(same, podSeeds(seeds(listed...)...), lateSidecar(tt.late)))
 				}
-				time.Sleep(10 * time.Second)
+				t.RunFor(10 * time.Second)
 				for _, p := range gone {
 					must(t, d.shutDown(p))
 				}
@@ -90,16 +91,16 @@ func TestRestartAfterScalingDownToOne(t *testing.T) {
 		{"the others crash", kill, kill, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				same := []podOption{waitReady, podName("db-0"), podDisk()}
 				last := d.start(same...)
 				others := d.grow(2, waitReady)
 				must(t, others[0].fill("row:", 100, 100))
-				time.Sleep(5 * time.Second)
+				t.RunFor(5 * time.Second)
 				for _, p := range others {
 					tt.others(d, p)
 				}
-				time.Sleep(2 * time.Minute)
+				t.RunFor(2 * time.Minute)
 				tt.last(d, last)
 				if tt.waits {
 					_, err := d.try(50*time.Second, same...)
@@ -134,7 +135,7 @@ func TestDualStackSeeds(t *testing.T) {
 		{"unknown address in a list", "", 1, 1, 1, false, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				var addrs []transport.Addr
 				for id := 1; id <= tt.with6; id++ {
 					addrs = append(addrs, ipv6(id).WithServerName(tt.host))
@@ -161,10 +162,10 @@ func TestDualStackSeeds(t *testing.T) {
 // Data that exceeds a new pod's limit by less than the margin still arrives, but the pod would soon miss later writes.
 func TestLimitJustBelowTheData(t *testing.T) {
 	for _, percent := range []int64{101, 124} {
-		deploy(t, func(t *testing.T, d *deployment) {
+		deploy(t, func(t *gossiptest.Sim, d *deployment) {
 			old := d.grow(3)
 			must(t, old[0].fill("row:", 100, 10_000))
-			time.Sleep(5 * time.Second)
+			t.RunFor(5 * time.Second)
 			lower := []podOption{waitReady, podLimits(gossip.Limits{Bytes: old[0].Status().Bytes * 100 / percent})}
 			pods, err := d.startTogether(30*time.Second, lower, lower)
 			wantNotReady(t, err, "Limits.Bytes")
@@ -177,15 +178,15 @@ func TestLimitJustBelowTheData(t *testing.T) {
 
 // Two writers have taken the cluster into its margin. Its pods are replaced in place, and one of them has a higher limit.
 func TestDeployOfAClusterInItsMargin(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		limit := podLimits(gossip.Limits{Bytes: 1 << 20})
 		old := d.grow(3, limit)
 		d.start()
 		d.isolate(old[0])
-		time.Sleep(15 * time.Second)
+		t.RunFor(15 * time.Second)
 		must(t, errors.Join(old[0].fill("row:a", 58, 10_000), old[1].fill("row:b", 58, 10_000)))
 		d.isolate()
-		time.Sleep(time.Minute)
+		t.RunFor(time.Minute)
 		for i, p := range old {
 			must(t, d.shutDown(p))
 			if got := d.start(waitReady, limit).count("row:"); got != 116 {
@@ -197,9 +198,9 @@ func TestDeployOfAClusterInItsMargin(t *testing.T) {
 
 // Discovery lists a pod whose machine is down, and one whose program is broken.
 func TestAvailabilityNeedsNoOperator(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		down, _ := d.create()
-		d.change(func() { down.m.off = true })
+		d.powerOff(down.id)
 		d.create(lateSidecar(time.Hour))
 		_, err := d.startTogether(time.Minute, []podOption{waitReady}, []podOption{waitReady})
 		wantNotReady(t, err, "bootstrap")
@@ -207,7 +208,7 @@ func TestAvailabilityNeedsNoOperator(t *testing.T) {
 		pods, err := d.startTogether(15*time.Second, slices.Repeat([][]podOption{{available}}, 5)...)
 		must(t, err)
 		must(t, pods[0].fill("row:", 100, 100))
-		time.Sleep(5 * time.Second)
+		t.RunFor(5 * time.Second)
 		for i, p := range pods { // a deploy still keeps the data
 			if got := d.start(available).count("row:"); got != 100 {
 				t.Errorf("pod %d is ready with %d of 100 rows", i, got)

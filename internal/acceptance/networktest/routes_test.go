@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 )
 
@@ -60,11 +60,11 @@ func (p *pod) hubsAndOthers(all []*pod) (hubs, others []*pod) {
 }
 
 // certificates gives each pod a certificate with its own name, which is also valid for the load balancer.
-func certificates(t *testing.T) podOption {
+func certificates(t testing.TB) podOption {
 	ca := testca.New(t)
 	return func(p *pod, _ *grapevine.Config) {
 		template := testca.Named(p.name)
-		for id := range balancerID + 1 {
+		for id := range 10 { // no test has more machines
 			host, _, _ := net.SplitHostPort(address(id).String())
 			template.IPAddresses = append(template.IPAddresses, net.ParseIP(host))
 		}
@@ -113,13 +113,10 @@ func TestAllMembersCallEachOther(t *testing.T) {
 		{name: "behind NAT without saying so", isUndeclared: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if tt.hasCertificates {
-				nodetest.SkipIfShort(t, "performs hundreds of TLS handshakes")
-			}
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				d.with = []podOption{servesWhoAmI}
 				if tt.hasCertificates {
-					d.with = append(d.with, certificates(t))
+					d.with = append(d.with, certificates(d.tb))
 				}
 				hubs := d.grow(4)
 				var only atomic.Pointer[pod]
@@ -168,7 +165,7 @@ func TestAllMembersCallEachOther(t *testing.T) {
 						t.Errorf("%s has no link", leaf.name)
 					}
 				}
-				time.Sleep(time.Minute)
+				t.RunFor(time.Minute)
 				d.wantOnlyGossipLinks()
 			})
 		})
@@ -183,22 +180,21 @@ func (d *deployment) wantOnlyGossipLinks() {
 		for _, p := range d.running() {
 			ends += len(p.Status().Links)
 		}
-		streams := 0
-		d.change(func() { streams = len(d.streams) })
-		if streams != ends {
-			return fmt.Errorf("%d connections are open for %d links", streams/2, ends/2)
+		open := len(d.connections())
+		if 2*open != ends {
+			return fmt.Errorf("%d connections are open for %d links", open, ends/2)
 		}
 		return nil
 	})
 }
 
 func TestQueryReachesNewDialOnlyPods(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{servesWhoAmI}
 		hubs := d.grow(5)
 		for n := range 8 {
 			d.start(dialOnlyPod)
-			time.Sleep(20 * time.Millisecond) // the pod has not named its hubs yet
+			t.RunFor(20 * time.Millisecond) // the pod has not named its hubs yet
 			answers, q := 0, whoAmI.Query(t.Context(), hubs[n%len(hubs)], 0, nil)
 			for range q.Answers() {
 				answers++
@@ -211,8 +207,8 @@ func TestQueryReachesNewDialOnlyPods(t *testing.T) {
 }
 
 func TestAdmissionSeesTheCallerBehindARelay(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
-		d.with = []podOption{servesWhoAmI, certificates(t)}
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
+		d.with = []podOption{servesWhoAmI, certificates(d.tb)}
 		hubs := d.grow(2)
 		other := d.grow(1, dialOnlyPod)[0]
 		strict := d.grow(1, dialOnlyPod, func(_ *pod, c *grapevine.Config) {
@@ -233,7 +229,7 @@ func TestAdmissionSeesTheCallerBehindARelay(t *testing.T) {
 
 // The router of a dial-only pod changes its uplink. The old connections go silent, and new ones work.
 func TestCallsRecoverWithGossip(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{servesWhoAmI}
 		all := d.grow(3)
 		leaf := d.grow(1, dialOnlyPod)[0]
@@ -249,7 +245,7 @@ func TestCallsRecoverWithGossip(t *testing.T) {
 			})
 			wg.Go(func() {
 				outcomes, stop := keepAsking(from, to, 0, time.Second)
-				time.Sleep(20 * time.Second)
+				t.RunFor(20 * time.Second)
 				// Gossip notices after two to three seconds, and a call connection by itself after ten.
 				stop()
 				if outcomes.others("ok") > 35 {
@@ -257,32 +253,25 @@ func TestCallsRecoverWithGossip(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(5 * time.Second)
-		d.change(func() {
-			for s := range d.streams {
-				s.stuck = s.stuck || s.from == leaf.m || s.to == leaf.m
+		t.RunFor(5 * time.Second)
+		for _, c := range d.connections() {
+			if c.from == leaf.id {
+				c.forget()
 			}
-		})
+		}
 		wg.Wait()
 	})
 }
 
 func TestDeadLinkSparesConnectionsThatWork(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{servesWhoAmI}
 		all := d.grow(2)
-		var links []*stream
-		d.change(func() {
-			for s := range d.streams {
-				links = append(links, s)
+		links := d.connections()
+		t.At(t.Now()+time.Second, func() {
+			for _, c := range links {
+				c.forget()
 			}
-		})
-		time.AfterFunc(time.Second, func() {
-			d.change(func() {
-				for _, s := range links {
-					s.stuck = true
-				}
-			})
 		})
 		must(t, all[0].ask(all[1], 20*time.Second, time.Minute))
 		if all[0].log.Count("ping timeout")+all[1].log.Count("ping timeout") == 0 {
@@ -292,16 +281,16 @@ func TestDeadLinkSparesConnectionsThatWork(t *testing.T) {
 }
 
 func TestRelayLosesPower(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.with = []podOption{servesWhoAmI}
 		all := d.grow(4)
 		leaves := d.grow(2, dialOnlyPod)
 		hubs, _ := leaves[0].hubsAndOthers(all)
 		for _, hub := range hubs { // one of them is the relay
 			outcomes, stop := keepAsking(leaves[1], leaves[0], 0, time.Second)
-			time.Sleep(time.Second)
+			t.RunFor(time.Second)
 			d.kill(hub)
-			time.Sleep(20 * time.Second)
+			t.RunFor(20 * time.Second)
 			stop()
 			if outcomes.others("ok") > 55 {
 				t.Errorf("calls while %s lost power: %v", hub.name, outcomes)
@@ -313,7 +302,7 @@ func TestRelayLosesPower(t *testing.T) {
 // The relay or the callee loses power and returns at once with its disk, while its old connections still look open.
 func TestCallsResumeAfterARestart(t *testing.T) {
 	for _, restartsHub := range []bool{true, false} {
-		deploy(t, func(t *testing.T, d *deployment) {
+		deploy(t, func(t *gossiptest.Sim, d *deployment) {
 			d.with = []podOption{servesWhoAmI}
 			hubOpts, leafOpts := []podOption{podName("hub"), podDisk()}, []podOption{podName("leaf"), podDisk(), dialOnlyPod}
 			hub, leaf, caller := d.grow(1, hubOpts...)[0], d.grow(1, leafOpts...)[0], d.grow(1, dialOnlyPod)[0]
@@ -333,7 +322,7 @@ func TestCallsResumeAfterARestart(t *testing.T) {
 
 func TestDeployOfRelaysFailsNoCall(t *testing.T) {
 	for _, isBalanced := range []bool{false, true} {
-		deploy(t, func(t *testing.T, d *deployment) {
+		deploy(t, func(t *gossiptest.Sim, d *deployment) {
 			d.with = []podOption{servesWhoAmI}
 			hubs, opts := d.grow(3), []podOption{dialOnlyPod}
 			if isBalanced {
@@ -346,13 +335,13 @@ func TestDeployOfRelaysFailsNoCall(t *testing.T) {
 			outcomes, stop := keepAsking(leaves[0], leaves[1], 1500*time.Millisecond, 5*time.Second)
 			for _, old := range hubs {
 				d.start()
-				time.Sleep(3 * time.Second)
+				t.RunFor(3 * time.Second)
 				began := time.Now()
 				if err := d.shutDown(old); err != nil || time.Since(began) > 2*time.Second {
 					t.Errorf("after %v, Shutdown returns %v", time.Since(began), err)
 				}
 			}
-			time.Sleep(3 * time.Second)
+			t.RunFor(3 * time.Second)
 			stop()
 			if outcomes.others("ok") > 0 || outcomes.get("ok") < 100 {
 				t.Errorf("with a load balancer: %v; calls: %v", isBalanced, outcomes)
@@ -364,44 +353,32 @@ func TestDeployOfRelaysFailsNoCall(t *testing.T) {
 // Both ends of a relayed connection lose power, so neither closes it.
 func TestRelayForgetsVanishedPeers(t *testing.T) {
 	for _, wait := range []time.Duration{0, 3 * time.Minute} {
-		deploy(t, func(t *testing.T, d *deployment) {
+		deploy(t, func(t *gossiptest.Sim, d *deployment) {
 			d.with = []podOption{servesWhoAmI}
 			hub, leaves := d.grow(1)[0], d.grow(2, dialOnlyPod)
-			known := map[*stream]bool{}
-			d.change(func() {
-				for s := range d.streams {
-					known[s] = true
-				}
-			})
+			links := d.connections()
 			must(t, leaves[0].ask(leaves[1], 0, time.Second))
-			time.Sleep(time.Second)
-			var relayed []*stream
-			d.change(func() {
-				for s := range d.streams {
-					if s.stuck = !known[s]; s.stuck && s.from == hub.m {
-						relayed = append(relayed, s)
-					}
-				}
-			})
-			time.Sleep(wait)
+			t.RunFor(time.Second)
+			relayed := slices.DeleteFunc(d.connections(), func(c *conn) bool { return slices.Contains(links, c) })
+			for _, c := range relayed {
+				c.forget()
+			}
+			t.RunFor(wait)
 			if wait == 0 {
 				began := time.Now()
 				if err := d.shutDown(hub); time.Since(began) > 5*time.Second || err != nil && !errors.Is(err, gossip.ErrTooFewPeers) {
 					t.Errorf("after %v, Shutdown returns %v", time.Since(began), err)
 				}
 			}
-			d.change(func() {
-				if len(relayed) != 2 || !relayed[0].shut || !relayed[1].shut {
-					t.Errorf("after %v, the hub has not closed its %d connections", wait, len(relayed))
-				}
-			})
+			if len(relayed) != 2 || !relayed[0].hasEnded() || !relayed[1].hasEnded() {
+				t.Errorf("after %v, the hub has not closed its %d connections", wait, len(relayed))
+			}
 		})
 	}
 }
 
 func TestCallsToADialOnlyPodDoNotDelayGossip(t *testing.T) {
-	nodetest.SkipIfShort(t, "moves several megabytes in small packets")
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.rate, d.with = 2*mbit, []podOption{podSetup(func(n *grapevine.Node) error {
 			return n.Handle("store", func(context.Context, calls.Caller, []byte) ([]byte, error) { return nil, nil }, nil)
 		})}
@@ -419,7 +396,7 @@ func TestCallsToADialOnlyPodDoNotDelayGossip(t *testing.T) {
 			})
 		}
 		for i := range 10 {
-			time.Sleep(time.Second)
+			t.RunFor(time.Second)
 			key := fmt.Sprint("k", i)
 			must(t, hub.Put(ctx, key, nil, nil))
 			within(t, 50*time.Millisecond, "the write arrives", func() error { _, err := leaf.GetInfo(key); return err })
@@ -444,24 +421,24 @@ func TestLinkedPodsCallEachOtherAfterAFirewallRule(t *testing.T) {
 		{name: "the acceptor of the link cannot dial"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				d.with = []podOption{servesWhoAmI}
 				if tt.hasCertificates {
-					d.with = append(d.with, certificates(t))
+					d.with = append(d.with, certificates(d.tb))
 				}
 				all := d.grow(2)
 				blocked, other := all[0], all[1]
 				if isDialer := len(blocked.Outgoing()) > 0; isDialer != tt.blocksDialer {
 					blocked, other = other, blocked
 				}
-				d.change(func() { d.noDials = func(from, _ *machine) bool { return from == blocked.m } })
+				d.dropDials(func(from, _ int) bool { return from == blocked.id })
 				for range 2 { // the second round needs new connections, because idle ones are closed
 					for _, pair := range [][2]*pod{{blocked, other}, {other, blocked}} {
 						if err := pair[0].ask(pair[1], 0, time.Second); err != nil {
 							t.Errorf("%s calls %s: %v", pair[0].name, pair[1].name, err)
 						}
 					}
-					time.Sleep(time.Minute)
+					t.RunFor(time.Minute)
 					d.wantOnlyGossipLinks()
 				}
 			})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -31,13 +32,13 @@ func TestSentinelAfterAllHubsWereDown(t *testing.T) {
 		hasKeeper bool
 	}{{back: 1}, {back: hubs}, {back: 2, hasKeeper: true}} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				s.configure = func(id int, cfg *gossip.Config) {
 					cfg.DialOnly, cfg.KeepSentinel = id > hubs, c.hasKeeper && id == hubs
 				}
 				all := s.grow(1, hubs+3)
 				s.leave(all[:hubs]...)
-				time.Sleep(15 * time.Second)
+				t.RunFor(15 * time.Second)
 				if !c.hasKeeper {
 					s.grow(1, c.back)
 				} else {
@@ -62,14 +63,14 @@ func TestSentinelAfterAllHubsWereDown(t *testing.T) {
 // A server that is left alone stops writing the sentinel. Its replacements each stop their predecessor as soon as
 // they have caught up, so they never see a live sentinel. When the cluster grows again, it must get one.
 func TestSentinelAfterRollingUpdatesOfOneServer(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.leave(s.grow(1, 2)[1])
-		time.Sleep(15 * time.Second)
+		t.RunFor(15 * time.Second)
 		s.configure = func(id int, cfg *gossip.Config) { cfg.Resolvers = seeds(id - 1) }
 		for id := 2; id <= 4; id++ {
 			must(t, hook.Of(s.start(id)).WaitCaughtUp(t.Context()))
 			s.leave(s.all[id-1])
-			time.Sleep(15 * time.Second)
+			t.RunFor(15 * time.Second)
 		}
 		s.start(5)
 		within(t, 5*time.Second, "the sentinel is back", func() error { return haveSentinel(s.running()...) })
@@ -78,7 +79,7 @@ func TestSentinelAfterRollingUpdatesOfOneServer(t *testing.T) {
 
 // After a scale-down to one server, DNS lists only that server. Nothing remains that it could be partitioned from.
 func TestLastServerIsNotPartitioned(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		var listed atomic.Int32
 		listed.Store(2)
 		s.configure = func(_ int, cfg *gossip.Config) {
@@ -88,12 +89,12 @@ func TestLastServerIsNotPartitioned(t *testing.T) {
 		}
 		all := s.grow(1, 2)
 		s.leave(all[1])
-		time.Sleep(15 * time.Second)
+		t.RunFor(15 * time.Second)
 		if !all[0].Status().Partitioned {
 			t.Error("a server without links is not partitioned, although DNS lists another")
 		}
 		listed.Store(1)
-		time.Sleep(15 * time.Second)
+		t.RunFor(15 * time.Second)
 		must(t, haveSentinel(all[0]))
 	})
 }

@@ -10,15 +10,13 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // TestLimitIsRaisedNodeByNode writes an entry that only some servers' limits allow. Those servers must get it. The
 // others must log a warning, keep their links, receive all later writes, stay quiet, and get the entry once they have
 // been restarted with the higher limit.
 func TestLimitIsRaisedNodeByNode(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	for _, tt := range []struct {
 		name       string
 		servers    int
@@ -30,7 +28,7 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 		{name: "long key", servers: 5, large: []int{2, 5}, key: strings.Repeat("k", 200), value: "v"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				raised := slices.Clone(tt.large)
 				s.configure = func(id int, c *gossip.Config) {
 					c.Limits.Key, c.Limits.Value = 100, 10_000
@@ -41,7 +39,7 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 				all := s.grow(1, tt.servers)
 				idleBytes := func() uint64 {
 					before := s.bytes()
-					time.Sleep(time.Minute)
+					t.RunFor(time.Minute)
 					return s.bytes() - before
 				}
 				idle, logged, writer := idleBytes(), logLengths(all), s.all[tt.large[0]]
@@ -62,7 +60,7 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 						}
 					}
 				}
-				time.Sleep(time.Minute)
+				t.RunFor(time.Minute)
 				// Links whose ends have different digests send full pings instead of empty heartbeats.
 				if now := idleBytes(); now > 4*idle {
 					t.Errorf("the idle cluster sends %d bytes a minute, and sent %d before", now, idle)
@@ -85,7 +83,7 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 // TestReplicasAfterOversizedWrite checks that a peer confirms the writes that it has, and only those, while it is
 // missing an entry that exceeds its limits.
 func TestReplicasAfterOversizedWrite(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(id int, c *gossip.Config) { c.Limits.Value = id * 10_000 }
 		writer := s.grow(1, 2)[1]
 		put := func(key string, size int) error {
@@ -107,16 +105,16 @@ func TestReplicasAfterOversizedWrite(t *testing.T) {
 func TestPingIntervalIsChangedNodeByNode(t *testing.T) {
 	for _, interval := range []time.Duration{10 * time.Second, 100 * time.Millisecond} {
 		t.Run(fmt.Sprint(interval), func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				s.configure = func(id int, c *gossip.Config) {
 					if id%2 == 0 {
 						c.Timers.Ping = interval
 					}
 				}
 				all := s.grow(1, 4)
-				time.Sleep(30 * time.Second)
+				t.RunFor(30 * time.Second)
 				dials := s.dials()
-				time.Sleep(45 * time.Second)
+				t.RunFor(45 * time.Second)
 				noLinkLost(t, map[*server]int{all[0]: 0, all[1]: 0, all[2]: 0, all[3]: 0})
 				if n := s.dials() - dials; n > 4 {
 					t.Errorf("%d dials in an idle cluster", n)

@@ -13,6 +13,8 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // endings are the two ways to end a pod for good.
@@ -67,7 +69,7 @@ func TestManyPodsStopTogether(t *testing.T) {
 	scaleDown := func(from, to int) func(d *deployment) (stay, going []*pod) {
 		return func(d *deployment) (stay, going []*pod) {
 			all := d.grow(from)
-			d.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+			d.t.Rand().Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 			return all[:to], all[to:]
 		}
 	}
@@ -75,10 +77,7 @@ func TestManyPodsStopTogether(t *testing.T) {
 		"40 to 3": scaleDown(40, 3),
 		"40 to 1": scaleDown(40, 1), // more pods need the survivor than it has links
 		"two of three zones": func(d *deployment) (stay, going []*pod) {
-			n := 8
-			if testing.Short() {
-				n = 5
-			}
+			const n = 8
 			return d.grow(n, podZone("a")), append(d.grow(n, podZone("b")), d.grow(n, podZone("c"))...)
 		},
 		"dial-only pods and their hubs": func(d *deployment) (stay, going []*pod) {
@@ -89,11 +88,8 @@ func TestManyPodsStopTogether(t *testing.T) {
 	for layout, arrange := range layouts {
 		for how, end := range endings {
 			for _, spread := range []time.Duration{0, 20 * time.Millisecond, 100 * time.Millisecond} {
-				if testing.Short() && (spread != 20*time.Millisecond || layout != "two of three zones") {
-					continue
-				}
 				t.Run(fmt.Sprint(layout, "/", how, "/", spread), func(t *testing.T) {
-					deploy(t, func(t *testing.T, d *deployment) {
+					deploy(t, func(t *gossiptest.Sim, d *deployment) {
 						stay, going := arrange(d)
 						stopTogether(t, d, stay[0], going, spread, end)
 					})
@@ -103,29 +99,29 @@ func TestManyPodsStopTogether(t *testing.T) {
 	}
 }
 
-func stopTogether(t *testing.T, d *deployment, stays *pod, going []*pod, spread time.Duration, end func(*deployment, *pod) error) {
+func stopTogether(t *gossiptest.Sim, d *deployment, stays *pod, going []*pod, spread time.Duration, end func(*deployment, *pod) error) {
 	got := d.subscribe(stays, "audit")
 	var delays []time.Duration
 	for _, p := range going {
 		must(t, p.Put(t.Context(), "worker:"+p.name, nil, &gossip.WriteOptions{Ephemeral: true}))
 		must(t, p.Publish(t.Context(), "audit", []byte("began"), nil))
 		p.jobs().Add(1)
-		delays = append(delays, time.Duration(d.rng.Int64N(int64(spread)+1)))
+		delays = append(delays, time.Duration(d.t.Rand().Int64N(int64(spread)+1)))
 	}
-	time.Sleep(time.Second)
+	t.RunFor(time.Second)
 	seen := d.memberEvents(stays)
 	eachPod(going, func(i int, p *pod) {
-		time.Sleep(delays[i])
+		t.RunFor(delays[i])
 		p.jobs().Add(1)
 		if err := errors.Join(p.Publish(t.Context(), "audit", []byte("ended"), nil), end(d, p)); err != nil {
 			t.Error(err)
 		}
 	})
-	time.Sleep(2 * time.Second)
+	t.RunFor(2 * time.Second)
 	if ghosts, workers := len(stays.Members())-len(d.running()), stays.count("worker:"); ghosts != 0 || workers != 0 {
 		t.Errorf("after 2 s, %d stopped pods are members and %d are registered", ghosts, workers)
 	}
-	time.Sleep(15 * time.Second)
+	t.RunFor(15 * time.Second)
 	n := len(going)
 	if sum := int(stays.jobs().Value()); sum != 2*n || got.get("ended") != n || got.get("gap") > 0 {
 		t.Errorf("after %d pods have stopped, the count is %d and the events are %v", n, sum, got)
@@ -139,15 +135,12 @@ func TestAllPodsStopTogether(t *testing.T) {
 	for how, end := range allEndings {
 		for _, n := range []int{1, 2, 30} {
 			for _, gap := range []time.Duration{0, 3 * time.Millisecond} {
-				if testing.Short() && n > 2 {
-					continue
-				}
 				t.Run(fmt.Sprint(how, "/", n, "/", gap), func(t *testing.T) {
-					deploy(t, func(t *testing.T, d *deployment) {
+					deploy(t, func(t *gossiptest.Sim, d *deployment) {
 						pods := d.grow(n)
 						began := time.Now()
 						eachPod(pods, func(i int, p *pod) {
-							time.Sleep(time.Duration(i) * gap)
+							t.RunFor(time.Duration(i) * gap)
 							p.jobs().Add(1)
 							before := p.Stats().Dials
 							if err := end(d, p); err != nil {
@@ -171,18 +164,18 @@ func TestAllPodsStopTogether(t *testing.T) {
 
 // The last pod of a scale-down has dropped entries that no other pod is left to supply.
 func TestLastPodStopsLookingForDroppedEntries(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		small := d.grow(1, podLimits(gossip.Limits{Infos: 100}))[0]
 		large := d.start()
 		must(t, large.fill("row:", 300, 10))
-		time.Sleep(5 * time.Second)
+		t.RunFor(5 * time.Second)
 		if err := d.shutDown(large); !errors.Is(err, gossip.ErrTooFewPeers) || !small.Status().Incomplete {
 			t.Fatalf("Shutdown returns %v, and Incomplete is %t", err, small.Status().Incomplete)
 		}
 		for key := range small.Infos("row:") {
 			must(t, small.Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
 		}
-		time.Sleep(10 * time.Minute)
+		t.RunFor(10 * time.Minute)
 		if small.Status().Incomplete {
 			t.Errorf("the pod is still incomplete with %d entries", small.Status().Infos)
 		}
@@ -193,11 +186,11 @@ func TestLastPodStopsLookingForDroppedEntries(t *testing.T) {
 func TestStoppingPeerIsNoSuccessor(t *testing.T) {
 	for _, how := range []string{"Shutdown", "Stop"} {
 		t.Run(how, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				all := d.grow(3)
 				d.isolate(all[0])
 				must(t, all[1].fill("row:", 1, 10))
-				time.Sleep(100 * time.Millisecond)
+				t.RunFor(100 * time.Millisecond)
 				eachPod(all[1:], func(_ int, p *pod) {
 					if err := allEndings[how](d, p); !errors.Is(err, gossip.ErrTooFewPeers) {
 						t.Errorf("%s of %s returns %v, want ErrTooFewPeers", how, p.name, err)
@@ -210,32 +203,29 @@ func TestStoppingPeerIsNoSuccessor(t *testing.T) {
 
 // The result of Shutdown says whether the pod's last write is safe.
 func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	for _, tt := range []struct {
 		name    string
 		prepare func(d *deployment, p *pod, others []*pod)
 		want    error
 	}{
 		{"partition begins", func(d *deployment, p *pod, _ []*pod) { d.isolate(p) }, gossip.ErrTooFewPeers},
-		{"long partition", func(d *deployment, p *pod, _ []*pod) { d.isolate(p); time.Sleep(time.Minute) }, gossip.ErrTooFewPeers},
+		{"long partition", func(d *deployment, p *pod, _ []*pod) { d.isolate(p); d.t.RunFor(time.Minute) }, gossip.ErrTooFewPeers},
 		{"partition has just ended", func(d *deployment, p *pod, _ []*pod) {
 			d.isolate(p)
-			time.Sleep(time.Minute)
+			d.t.RunFor(time.Minute)
 			d.isolate()
 		}, nil},
 		{"all peers have lost power", func(d *deployment, p *pod, others []*pod) {
 			peers := append(p.Incoming(), p.Outgoing()...)
-			d.change(func() {
-				for _, other := range others {
-					other.m.off = slices.Contains(peers, other.GetNodeID())
+			for _, other := range others {
+				if slices.Contains(peers, other.GetNodeID()) {
+					d.powerOff(other.id)
 				}
-			})
+			}
 		}, nil},
 		{"the members that stay are suspected", func(d *deployment, p *pod, others []*pod) {
 			d.isolate(others[:2]...)
-			time.Sleep(5 * time.Second)
+			d.t.RunFor(5 * time.Second)
 			eachPod(others[2:], func(_ int, other *pod) { _ = other.SetDraining(true) })
 			for _, other := range others[2:] {
 				d.wg.Go(func() { _ = d.shutDown(other) })
@@ -251,11 +241,11 @@ func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 		}, gossip.ErrTooFewPeers},
 		{"the others are draining", func(d *deployment, _ *pod, others []*pod) {
 			eachPod(others, func(_ int, other *pod) { _ = other.SetDraining(true) })
-			time.Sleep(time.Second)
+			d.t.RunFor(time.Second)
 		}, nil},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				all := d.grow(12)
 				p := all[0]
 				tt.prepare(d, p, all[1:])
@@ -263,7 +253,7 @@ func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 				if err := d.shutDown(p); !errors.Is(err, tt.want) {
 					t.Errorf("Shutdown returns %v, want %v", err, tt.want)
 				}
-				time.Sleep(5 * time.Second)
+				t.RunFor(5 * time.Second)
 				if isSafe := d.rowsAnywhere() == 1; isSafe != (tt.want == nil) {
 					t.Errorf("another pod has the write: %t", isSafe)
 				}
@@ -274,20 +264,17 @@ func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
 
 // The successor has learned of a large value through a pod that cannot hold it, and so has only a marker.
 func TestHandoverIncludesOversizedValues(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.grow(1, podLimits(gossip.Limits{Value: 1 << 10}))
 		both := d.grow(2)
 		writer, successor := both[0], both[1]
-		d.change(func() {
-			d.cut = func(from, to *machine) bool { return from.id+to.id == writer.m.id+successor.m.id }
-		})
-		time.Sleep(10 * time.Second)
+		pair := []int{writer.id, successor.id}
+		heal := t.Impose(fault.Fault{Kind: fault.OneWay, Nodes: pair, To: pair})
+		t.RunFor(10 * time.Second)
 		must(t, writer.fill("row:", 1, 2000))
-		time.Sleep(2 * time.Minute)
-		d.change(func() {
-			d.cut = nil
-			d.noDials = func(from, _ *machine) bool { return from == successor.m }
-		})
+		t.RunFor(2 * time.Minute)
+		heal()
+		d.dropDials(func(from, _ int) bool { return from == successor.id })
 		if err := d.shutDown(writer); err != nil || successor.count("row:") != 1 {
 			t.Errorf("Shutdown returns %v, and the successor has %d rows", err, successor.count("row:"))
 		}
@@ -296,12 +283,12 @@ func TestHandoverIncludesOversizedValues(t *testing.T) {
 
 // A pod loses power during a scale-down, and its peers leave before they notice.
 func TestLastPodNoticesACrash(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		all := d.grow(16)
 		last := all[0]
 		peers := append(last.Incoming(), last.Outgoing()...)
 		dead := all[1+slices.IndexFunc(all[1:], func(p *pod) bool { return !slices.Contains(peers, p.GetNodeID()) })]
-		d.change(func() { dead.m.off = true })
+		d.powerOff(dead.id)
 		eachPod(all[1:], func(_ int, p *pod) {
 			if p != dead {
 				_ = d.shutDown(p) // the result depends on whether the pod finds the last one
@@ -320,7 +307,7 @@ func TestHungPeerDoesNotDelayShutdown(t *testing.T) {
 	for how, end := range allEndings {
 		for hung := 1; hung <= 2; hung++ {
 			t.Run(fmt.Sprint(how, "/", hung), func(t *testing.T) {
-				deploy(t, func(t *testing.T, d *deployment) {
+				deploy(t, func(t *gossiptest.Sim, d *deployment) {
 					all := d.grow(3)
 					d.isolate(all[hung])
 					began := time.Now()
@@ -337,8 +324,8 @@ func TestHungPeerDoesNotDelayShutdown(t *testing.T) {
 // Calls and queries go on while every pod that serves them is replaced, with some latency so that requests are in
 // flight when a pod stops.
 func TestRollingUpdateLeavesNoCallInDoubt(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
-		d.delay = func(_, _ *machine) time.Duration { return 10 * time.Millisecond }
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
+		d.setLatency(10 * time.Millisecond)
 		d.with = []podOption{waitReady, serve(100 * time.Millisecond)}
 		all := d.grow(4)
 		front, seen := all[0], d.memberEvents(all[0])
@@ -361,7 +348,7 @@ func TestRollingUpdateLeavesNoCallInDoubt(t *testing.T) {
 		}
 		stopCalls()
 		stopQueries()
-		time.Sleep(15 * time.Second)
+		t.RunFor(15 * time.Second)
 		if results.others("ok", "safe to repeat") > 0 || results.get("safe to repeat") == 0 || queries.others("<nil>") > 0 {
 			t.Errorf("calls: %v; queries: %v", &results, &queries)
 		}
@@ -376,11 +363,11 @@ func TestRollingUpdateLeavesNoCallInDoubt(t *testing.T) {
 
 // A pod is a member while it is still fetching the cluster's data.
 func TestJoiningPodHasItsHandlers(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		d.rate, d.with = 20*mbit, []podOption{serve(0)}
 		all := d.grow(2)
 		must(t, all[0].fill("row:", 300, 10_000))
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		var queries census
 		stop := load(20*time.Millisecond, func(int) { queries.add(fmt.Sprint(work.Query(t.Context(), all[0], nil, nil).Wait())) })
 		handled := calls.For(d.start().Gossip).Stats().Handled
@@ -392,12 +379,12 @@ func TestJoiningPodHasItsHandlers(t *testing.T) {
 }
 
 func TestDrainingPodIsSkipped(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		all := d.grow(3, serve(0))
 		for _, draining := range []bool{true, false} {
 			must(t, all[1].SetDraining(draining))
 			must(t, all[1].SetMeta(fmt.Append(nil, draining)))
-			time.Sleep(time.Second)
+			t.RunFor(time.Second)
 			if m, _ := all[0].member(all[1]); m.Draining != draining || string(m.Meta()) != fmt.Sprint(draining) {
 				t.Errorf("after SetDraining(%t), the member is %v with Meta %q", draining, m, m.Meta())
 			}
@@ -437,29 +424,29 @@ func TestSuccessorTakesOverAnEphemeralKey(t *testing.T) {
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
 				all := d.grow(3)
 				old, ephemeral := all[2], &gossip.WriteOptions{Ephemeral: true}
 				must(t, old.Put(t.Context(), key, []byte("old"), ephemeral))
-				time.Sleep(2 * time.Second)
+				t.RunFor(2 * time.Second)
 				if tt.before != nil {
 					must(t, tt.before(old))
 				}
-				time.Sleep(2 * time.Second)
+				t.RunFor(2 * time.Second)
 				if v, _ := all[0].GetInfo(key); string(v) != "old" {
 					t.Errorf("before the successor starts, the key is %q", v)
 				}
 				must(t, d.start().Put(t.Context(), key, []byte("new"), ephemeral))
-				time.Sleep(100 * time.Millisecond)
+				t.RunFor(100 * time.Millisecond)
 				if tt.after != nil {
 					must(t, tt.after(old))
-					time.Sleep(100 * time.Millisecond)
+					t.RunFor(100 * time.Millisecond)
 				}
 				var seen census
 				stop := every(10*time.Millisecond, func() { v, _ := all[0].GetInfo(key); seen.add(string(v)) })
-				time.Sleep(28 * time.Second)
+				t.RunFor(28 * time.Second)
 				must(t, d.shutDown(old))
-				time.Sleep(40 * time.Second)
+				t.RunFor(40 * time.Second)
 				stop()
 				if seen.others("new") > 0 {
 					t.Errorf("the values of the key were %v", &seen)
@@ -470,7 +457,7 @@ func TestSuccessorTakesOverAnEphemeralKey(t *testing.T) {
 }
 
 func TestStopWithoutLeaving(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		all := d.grow(4)
 		p, seen := all[1], d.memberEvents(all[0])
 		p.jobs().Add(1)
@@ -478,14 +465,14 @@ func TestStopWithoutLeaving(t *testing.T) {
 		must(t, p.Stop(t.Context()))
 		d.delete(p)
 		p = d.start(podName(p.name), waitReady)
-		time.Sleep(15 * time.Second)
+		t.RunFor(15 * time.Second)
 		if m, ok := all[0].member(p); !ok || m.Draining || seen.get("left")+seen.get("failed") > 0 || p.jobs().Value() != 2 {
 			t.Errorf("after a restart, the member is %v, the events are %v and the count is %d", m, seen, p.jobs().Value())
 		}
 
 		must(t, p.Stop(t.Context()))
 		d.delete(p)
-		time.Sleep(15 * time.Second)
+		t.RunFor(15 * time.Second)
 		if seen.get("left") > 0 || seen.get("failed") != 1 {
 			t.Errorf("without a restart, the events are %v, want one failure", seen)
 		}
@@ -495,13 +482,10 @@ func TestStopWithoutLeaving(t *testing.T) {
 // Requests and new connections cross the shutdown at every possible moment. A call must either get its response, or
 // fail without having run.
 func TestCallsCrossAShutdown(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	for how, end := range allEndings {
 		t.Run(how, func(t *testing.T) {
-			deploy(t, func(t *testing.T, d *deployment) {
-				d.delay = func(_, _ *machine) time.Duration { return 5 * time.Millisecond }
+			deploy(t, func(t *gossiptest.Sim, d *deployment) {
+				d.setLatency(5 * time.Millisecond)
 				var handled, results census
 				callee := d.grow(1, podSetup(func(n *grapevine.Node) error {
 					return work.Handle(n, func(context.Context, calls.Caller, []byte) ([]byte, error) {
@@ -511,18 +495,18 @@ func TestCallsCrossAShutdown(t *testing.T) {
 				}))[0]
 				callers := d.grow(12)
 				d.wg.Go(func() {
-					time.Sleep(50 * time.Millisecond)
+					t.RunFor(50 * time.Millisecond)
 					if err := end(d, callee); err != nil {
 						t.Error(err)
 					}
 				})
 				eachPod(callers, func(i int, p *pod) {
-					time.Sleep(time.Duration(i) * 7 * time.Millisecond) // its first call opens the connection
+					t.RunFor(time.Duration(i) * 7 * time.Millisecond) // its first call opens the connection
 					defer load(time.Millisecond, func(int) {
 						_, err := work.Call(t.Context(), p, callee.GetNodeID(), nil)
 						results.add(outcome(err))
 					})()
-					time.Sleep(200 * time.Millisecond)
+					t.RunFor(200 * time.Millisecond)
 				})
 				if results.others("ok", "safe to repeat") > 0 || results.get("ok") != handled.get("ok") || results.get("ok") == 0 {
 					t.Errorf("%d calls were handled, and the results are %v", handled.get("ok"), &results)
@@ -534,14 +518,14 @@ func TestCallsCrossAShutdown(t *testing.T) {
 
 // A pod that crashes while it is draining must not be draining after a restart from its disk.
 func TestRestartEndsDraining(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
 		other, disk := d.grow(2)[0], podDisk()
 		p := d.start(podName("db"), disk)
 		must(t, p.SetDraining(true))
-		time.Sleep(5 * time.Second)
+		t.RunFor(5 * time.Second)
 		d.kill(p)
 		p = d.start(podName("db"), disk, waitReady)
-		time.Sleep(2 * time.Second)
+		t.RunFor(2 * time.Second)
 		if m, ok := other.member(p); !ok || m.Draining || p.CheckReady() != nil {
 			t.Errorf("the member is %v, and CheckReady returns %v", m, p.CheckReady())
 		}

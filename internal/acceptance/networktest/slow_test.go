@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
@@ -23,7 +24,7 @@ func scaled(n int) int {
 
 // noLinkLost fails the test if any server has logged a closed link since its log had the given length. It
 // ignores surplus links, which the overlay closes on purpose.
-func noLinkLost(t *testing.T, logged map[*server]int) {
+func noLinkLost(t *gossiptest.Sim, logged map[*server]int) {
 	t.Helper()
 	for p, n := range logged {
 		for line := range strings.Lines(p.log.String()[n:]) {
@@ -48,9 +49,6 @@ func logLengths(all []*server) map[*server]int {
 // write must arrive, although one frame takes far longer than the link timeout. A writer on the slow line sends up to
 // four copies, one to each peer.
 func TestLargeValueOverThinLine(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	for _, tt := range []struct {
 		rate, size, writer int
 		limit              time.Duration
@@ -62,7 +60,7 @@ func TestLargeValueOverThinLine(t *testing.T) {
 		{rate: mbit / 8, size: 50_000, writer: 5, limit: 20 * time.Second},
 	} {
 		t.Run(fmt.Sprintf("%d bytes from server %d at %d kbit", tt.size, tt.writer, tt.rate*8/1000), func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				s.grow(1, 4)
 				s.rate = tt.rate
 				s.grow(5, 5)
@@ -74,7 +72,7 @@ func TestLargeValueOverThinLine(t *testing.T) {
 				defer next.Stop()
 				within(t, tt.limit, "the large value is everywhere", func() error { return have("routes", large, all...) })
 				within(t, 2*time.Second, "the next write is everywhere", func() error { return have("flag", "on", all...) })
-				time.Sleep(10 * time.Second)
+				t.RunFor(10 * time.Second)
 				s.noAlarms()
 				noLinkLost(t, logged)
 			})
@@ -99,10 +97,7 @@ func TestBackfillKeepsHeartbeats(t *testing.T) {
 		{name: "paced overwrites", writers: 8, rows: 960, overwrite: true, pause: time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if testing.Short() && tt.name != "overwrites" {
-				t.Skip("each case takes most of a second")
-			}
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				s.rate, s.buffer = scaled(20*mbit), scaled(sendBuffer)
 				all := s.grow(1, 8)
 				writers, batch := all[8-tt.writers:], scaled(tt.rows)/10
@@ -111,7 +106,7 @@ func TestBackfillKeepsHeartbeats(t *testing.T) {
 						for _, p := range writers {
 							must(t, p.fill(fmt.Sprint("row:", p.id, ":", i, ":"), batch, size, 0))
 						}
-						time.Sleep(pause)
+						t.RunFor(pause)
 					}
 				}
 				if tt.overwrite {
@@ -157,10 +152,7 @@ func TestJoinOverThinLine(t *testing.T) {
 		{name: "overwritten keys", writers: 5, overwrite: true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if testing.Short() && tt.name != "all write" {
-				t.Skip("each case takes a third of a second")
-			}
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				old := s.grow(1, 5)
 				rows := scaled(5000) / tt.writers
 				for _, p := range old[:tt.writers] {
@@ -171,7 +163,7 @@ func TestJoinOverThinLine(t *testing.T) {
 					// A descriptor that is written after the data is the last write of its origin.
 					must(t, p.SetNodeDescriptor(&gossip.NodeDescriptor{Build: "new"}))
 				}
-				time.Sleep(10 * time.Second)
+				t.RunFor(10 * time.Second)
 				s.rate = scaled(20 * mbit)
 				size := rows * tt.writers * 10_000
 				lineTime := time.Duration(size) * time.Second / time.Duration(s.rate)
@@ -179,7 +171,7 @@ func TestJoinOverThinLine(t *testing.T) {
 				within(t, time.Second, "the joiner knows all members", func() error { return living(s.running()...) })
 				must(t, hook.Of(joiner).WaitCaughtUp(t.Context()))
 				took := time.Since(began)
-				time.Sleep(10 * time.Second)
+				t.RunFor(10 * time.Second)
 				copies := float64(joiner.Stats().BytesReceived) / float64(size)
 				t.Logf("caught up in %.2f times the line time, with %.2f copies", float64(took)/float64(lineTime), copies)
 				if took > lineTime*5/4 || copies > 1.2 {
@@ -199,17 +191,14 @@ func TestJoinOverThinLine(t *testing.T) {
 
 // TestBurstFillsLines writes enough to fill every line for several seconds. No server may be reported as failed.
 func TestBurstFillsLines(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes most of a second")
-	}
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.rate, s.buffer = scaled(100*mbit), scaled(sendBuffer)
 		all := s.grow(1, 8)
 		s.countAlarms(nil)
 		must(t, all[3].fill("blob:", scaled(6000), 10_000, 0))
 		all[3].put(t, "done", "yes")
 		within(t, time.Minute, "all have all", func() error { return have("done", "yes", all...) })
-		time.Sleep(10 * time.Second)
+		t.RunFor(10 * time.Second)
 		s.noAlarms()
 	})
 }

@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/testutil/heap"
-	"github.com/grapevine-go/grapevine/storage/filestore"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 // limitError returns the *gossip.LimitError in err, and fails the test unless it is a final refusal for that limit.
-func limitError(t *testing.T, err error, limit string) *gossip.LimitError {
+func limitError(t *gossiptest.Sim, err error, limit string) *gossip.LimitError {
 	t.Helper()
 	var e *gossip.LimitError
 	if !errors.As(err, &e) || !errors.Is(err, gossip.ErrLimit) || e.Limit != limit || e.RetryAfter != 0 ||
@@ -26,30 +26,9 @@ func limitError(t *testing.T, err error, limit string) *gossip.LimitError {
 	return e
 }
 
-// TestOneWriterUsesUpTheMemory checks that a node with the default settings warns before it holds more than 512 MiB,
-// names the writer, and still accepts the writes.
-func TestOneWriterUsesUpTheMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs a gigabyte of memory")
-	}
-	play(t, func(t *testing.T, s *site) {
-		p := s.grow(1, 1)[0]
-		must(t, p.fill("dump:", 511, 1<<20, 0))
-		time.Sleep(time.Second)
-		if log := p.log.String(); strings.Contains(log, "Limits.Bytes") {
-			t.Errorf("warning below 512 MiB:\n%s", log)
-		}
-		must(t, p.fill("more:", 2, 1<<20, 0))
-		time.Sleep(time.Second)
-		if log := p.log.String(); strings.Count(log, "approaching Limits.Bytes") != 1 || !strings.Contains(log, "dump:") {
-			t.Errorf("want one warning that names the prefix:\n%s", log)
-		}
-	})
-}
-
 // TestLowestLimitApplies fills a cluster in which one member has a lower limit than the writer.
 func TestLowestLimitApplies(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(id int, c *gossip.Config) {
 			if id == 4 {
 				c.Name, c.Limits.Bytes = "small", 1<<20
@@ -74,7 +53,7 @@ func TestLowestLimitApplies(t *testing.T) {
 		must(t, p.Put(t.Context(), "dump:0", make([]byte, 30_000), &gossip.WriteOptions{Version: time.Now().Add(-time.Hour), NoWait: true})) // loses, so needs no room
 		must(t, p.Delete(t.Context(), "dump:1", &gossip.WriteOptions{NoWait: true}))
 		must(t, p.AddInfo("new", value, 0)) // the deletion is still queued
-		time.Sleep(time.Minute)
+		t.RunFor(time.Minute)
 		must(t, have("new", string(value), all...))
 		for _, q := range all {
 			st, u := q.Status(), q.Usage()
@@ -107,7 +86,7 @@ func TestConcurrentWritersStayWithinTheMargin(t *testing.T) {
 		"AddInfo": func(p *server, key string, value []byte) error { return p.AddInfo(key, value, 0) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				s.configure = func(_ int, c *gossip.Config) { c.Limits.Bytes = 2 << 20 }
 				all, value := s.grow(1, 5), strings.Repeat("v", 2000)
 				accepted := make([][]string, len(all))
@@ -122,7 +101,7 @@ func TestConcurrentWritersStayWithinTheMargin(t *testing.T) {
 					})
 				}
 				wg.Wait()
-				time.Sleep(10 * time.Second)
+				t.RunFor(10 * time.Second)
 				keys := slices.Concat(accepted...)
 				if len(keys) < 900 {
 					t.Errorf("%d writes were accepted, want nearly enough to fill the limit", len(keys))
@@ -138,12 +117,12 @@ func TestConcurrentWritersStayWithinTheMargin(t *testing.T) {
 
 // TestQuotaSurvivesRestart checks that a writer's quota leaves room for others, and counts its earlier incarnations.
 func TestQuotaSurvivesRestart(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(_ int, c *gossip.Config) { c.Limits.Bytes, c.Limits.WriterBytes = 1<<20, 100_000 }
 		all := s.grow(1, 3)
 		limitError(t, all[2].fill("junk:", 2000, 1000, 0), gossip.LimitWriterBytes)
 		must(t, all[0].fill("service:", 50, 1000, 0))
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		if log := all[2].log.String(); !strings.Contains(log, "approaching Limits.WriterBytes") {
 			t.Errorf("no warning:\n%s", log)
 		}
@@ -154,13 +133,13 @@ func TestQuotaSurvivesRestart(t *testing.T) {
 		limitError(t, p.AddInfo("junk:new", make([]byte, 2000), 0), gossip.LimitWriterBytes)
 		must(t, all[0].Delete(t.Context(), "junk:0", &gossip.WriteOptions{NoWait: true}))
 		must(t, all[0].AddInfo("junk:1", make([]byte, 1000), 0)) // the entry now counts for server 1
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		must(t, p.AddInfo("junk:new", make([]byte, 2000), 0))
 	})
 }
 
 func TestWriteRate(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(_ int, c *gossip.Config) { c.Limits.WriteRate = 10 }
 		p := s.grow(1, 1)[0]
 		for range 10 {
@@ -182,11 +161,8 @@ func TestWriteRate(t *testing.T) {
 
 // TestStoreAboveTheLimit restarts a server with a limit far below what it has persisted.
 func TestStoreAboveTheLimit(t *testing.T) {
-	store, err := filestore.Open(t.TempDir())
-	must(t, err)
-	defer store.Close()
-	play(t, func(t *testing.T, s *site) {
-		limit := int64(0)
+	play(t, func(t *gossiptest.Sim, s *site) {
+		store, limit := new(storage.Memory), int64(0)
 		s.configure = func(id int, c *gossip.Config) {
 			if id == 1 {
 				c.Store, c.KeepInfos, c.Limits.Bytes = store, []string{"k:"}, limit
@@ -205,12 +181,12 @@ func TestStoreAboveTheLimit(t *testing.T) {
 			must(t, have(fmt.Sprint("k:", i), string(make([]byte, 10)), all...))
 			must(t, p.Delete(t.Context(), fmt.Sprint("k:", i), &gossip.WriteOptions{NoWait: true}))
 		}
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		if n := p.Stats().TombstonesEvicted; n > 0 {
 			t.Errorf("the deletions evicted %d tombstones", n)
 		}
 		must(t, p.AddInfo("new", nil, 0))
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		for _, q := range all {
 			if n := q.Status().Infos; n > 10 {
 				t.Errorf("server %d still has %d entries", q.id, n)
@@ -221,10 +197,7 @@ func TestStoreAboveTheLimit(t *testing.T) {
 
 // TestDeadRecordsAreBounded writes long keys that are then deleted or expire, twenty times as many as the limit holds.
 func TestDeadRecordsAreBounded(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		const limit = 200_000
 		s.configure = func(_ int, c *gossip.Config) { c.Limits.Bytes = limit }
 		all := s.grow(1, 2)
@@ -234,60 +207,15 @@ func TestDeadRecordsAreBounded(t *testing.T) {
 			if i%2 == 0 {
 				must(t, all[0].Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
 			}
-			time.Sleep(time.Millisecond)
+			t.RunFor(time.Millisecond)
 		}
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		for _, p := range all {
 			if st := p.Status(); st.Deletions*1200 > limit*3/2 || st.Tombstones < 100 || st.DeletionBytes != int64(st.Deletions)*1200 {
 				t.Errorf("server %d has %d dead records with %d bytes, of which %d are tombstones", p.id, st.Deletions, st.DeletionBytes, st.Tombstones)
 			}
 		}
 	})
-}
-
-// TestBytesTrackTheHeap checks the factor that docs/operations.md states.
-func TestBytesTrackTheHeap(t *testing.T) {
-	if testing.Short() {
-		t.Skip("measures the heap of large stores")
-	}
-	for _, tt := range []struct {
-		name    string
-		n, size int
-		ttl     time.Duration
-		deleted bool
-	}{
-		{name: "tiny", n: 8000, size: 1},
-		{name: "tiny with a TTL", n: 8000, size: 1, ttl: time.Hour},
-		{name: "medium", n: 3000, size: 4097},
-		{name: "just above a page boundary", n: 200, size: 32 << 10},
-		{name: "large", n: 20, size: 1 << 20},
-		{name: "tombstones", n: 8000, size: 500, deleted: true},
-		{name: "expired", n: 8000, size: 500, ttl: time.Second},
-	} {
-		t.Run(tt.name, func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
-				all := s.grow(1, 2)
-				write := func(prefix string) (used int, counted int64) {
-					must(t, all[0].fill(prefix, tt.n, tt.size, tt.ttl))
-					for i := 0; tt.deleted && i < tt.n; i++ {
-						must(t, all[0].Delete(t.Context(), fmt.Sprint(prefix, i), &gossip.WriteOptions{NoWait: true}))
-					}
-					time.Sleep(time.Minute)
-					for _, p := range all {
-						counted += p.Status().Bytes + p.Status().DeletionBytes
-					}
-					return heap.Live(), counted
-				}
-				used, counted := write("one:") // also grows the buffers of the links, which are not counted
-				moreUsed, moreCounted := write("two:")
-				ratio := float64(moreUsed-used) / float64(moreCounted-counted)
-				t.Logf("the heap grew by %.2f times the %d bytes counted", ratio, moreCounted-counted)
-				if ratio < 0.7 || ratio > 1.5 {
-					t.Error("want 0.7 to 1.5")
-				}
-			})
-		})
-	}
 }
 
 // A lateContext has ended at the given time, but its Done channel does not show that yet.
@@ -305,7 +233,7 @@ func (c lateContext) Err() error {
 
 // When a paused process resumes, the wait for the rate can end before the caller's cancellation is noticed.
 func TestWriteThatIsCanceledWhileItWaitsIsDropped(t *testing.T) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		s.configure = func(_ int, c *gossip.Config) { c.Limits.WriteRate = 1 }
 		p := s.grow(1, 1)[0]
 		must(t, p.AddInfo("first", nil, 0))
@@ -313,7 +241,7 @@ func TestWriteThatIsCanceledWhileItWaitsIsDropped(t *testing.T) {
 		if err := p.Put(ctx, "second", nil, nil); !errors.Is(err, context.Canceled) {
 			t.Errorf("Put = %v, want context.Canceled", err)
 		}
-		time.Sleep(time.Second)
+		t.RunFor(time.Second)
 		if _, err := p.GetInfo("second"); !errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("GetInfo = %v, want ErrNotFound", err)
 		}

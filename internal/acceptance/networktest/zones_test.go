@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
@@ -186,9 +186,6 @@ func TestZonesSaveTraffic(t *testing.T) {
 
 // A joining node downloads the entries from its own zone, although all its seeds are in another.
 func TestJoinStaysInZone(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	const size = 2_000_000
 	z := newZoned(t, 1, layout{nodes: 30})
 	for i := range 200 {
@@ -295,22 +292,19 @@ func TestZonesInSeveralRegions(t *testing.T) {
 // Real nodes start one after another. They have their labels from the start, or get them from a Locality with further
 // tiers after they have linked at random. Mimir's users asked for zones to cut their bills (dskit#762, mimir#13129).
 func TestZonesOfRealNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates every byte of a cluster")
-	}
 	t.Run("Config.Zone", func(t *testing.T) { testZonesOfRealNodes(t, false) })
 	t.Run("Locality", func(t *testing.T) { testZonesOfRealNodes(t, true) })
 }
 
 func testZonesOfRealNodes(t *testing.T, labelsLate bool) {
-	play(t, func(t *testing.T, s *site) {
+	play(t, func(t *gossiptest.Sim, s *site) {
 		const size = 50_000
-		s.delay = func(from, to *machine) time.Duration {
-			if from.id%3 == to.id%3 {
+		s.setDistance(func(from, to int) time.Duration {
+			if from%3 == to%3 {
 				return 100 * time.Microsecond
 			}
 			return 600 * time.Microsecond
-		}
+		})
 		if !labelsLate {
 			s.configure = func(id int, c *gossip.Config) { c.Zone = fmt.Sprint(id % 3) }
 		}
@@ -323,15 +317,8 @@ func testZonesOfRealNodes(t *testing.T, labelsLate bool) {
 				{Key: "region", Value: "eu"}, {Key: "zone", Value: fmt.Sprint(p.id % 3)}, {Key: "host", Value: fmt.Sprint(p.id)},
 			}}}))
 		}
-		time.Sleep(5 * time.Second)
-		crossed := 0
-		s.change(func() {
-			s.tap = func(from, to *machine, b []byte) {
-				if from.id%3 != to.id%3 {
-					crossed += len(b)
-				}
-			}
-		})
+		t.RunFor(5 * time.Second)
+		stop := s.countBytes(func(from, to int) bool { return from%3 != to%3 })
 		spread := 100 * time.Millisecond
 		if labelsLate {
 			// The trees are older than the labels. The gateways of both other zones may in turn wait for a former parent, each
@@ -341,12 +328,11 @@ func testZonesOfRealNodes(t *testing.T, labelsLate bool) {
 		for i, p := range all {
 			value := strings.Repeat("x", size+i)
 			p.put(t, "ring", value)
-			time.Sleep(spread)
+			t.RunFor(spread)
 			must(t, have("ring", value, all...))
-			time.Sleep(2 * time.Second) // a node waits longer for a parent that has just sent it a large value
+			t.RunFor(2 * time.Second) // a node waits longer for a parent that has just sent it a large value
 		}
-		s.change(func() { s.tap = nil })
-		if copies := float64(crossed) / 30 / size; copies > 3 {
+		if copies := float64(stop()) / 30 / size; copies > 3 {
 			t.Errorf("%.1f copies of each update cross between zones, want at most 3", copies)
 		}
 	})
@@ -360,36 +346,27 @@ func TestJoinsStayInZoneDuringARollout(t *testing.T) {
 		"most members of the zone have just stopped": func(s *site) int { s.end(s.all[4], s.all[6]); return 1 },
 		"the seed is starting": func(s *site) int {
 			s.start(7)
-			synctest.Wait()
 			return 7
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			play(t, func(t *testing.T, s *site) {
+			play(t, func(t *gossiptest.Sim, s *site) {
 				seed := 1
 				s.configure = func(id int, c *gossip.Config) { c.Zone, c.Resolvers = fmt.Sprint(id%2), seeds(seed) }
 				must(t, s.grow(1, 6)[0].fill("row:", 50, size/50, 0))
-				time.Sleep(5 * time.Second)
-				crossed := 0
-				s.change(func() {
-					s.delay = func(from, to *machine) time.Duration {
-						if from.id == 7 && to.id == 1 {
-							return 20 * time.Millisecond // the seed takes a while to join
-						}
-						return 500 * time.Microsecond
+				t.RunFor(5 * time.Second)
+				s.setDistance(func(from, to int) time.Duration {
+					if from == 7 && to == 1 {
+						return 20 * time.Millisecond // the seed takes a while to join
 					}
-					s.tap = func(from, to *machine, b []byte) {
-						if from.id%2 != to.id%2 {
-							crossed += len(b)
-						}
-					}
+					return 500 * time.Microsecond
 				})
+				stop := s.countBytes(func(from, to int) bool { return from%2 != to%2 })
 				seed = prepare(s)
 				for _, p := range []*server{s.start(8), s.start(10), s.start(12)} {
 					must(t, hook.Of(p).WaitCaughtUp(t.Context()))
 				}
-				s.change(func() { s.tap = nil })
-				if crossed > size/2 {
+				if crossed := stop(); crossed > size/2 {
 					t.Errorf("%d bytes crossed between the zones, want far less than the %d of one copy", crossed, size)
 				}
 			})

@@ -178,7 +178,9 @@ func (s *Stream) Write(b []byte) (n int, err error) {
 		case len(b) == 0:
 			return n, nil
 		}
-		if room := min(cmp.Or(w.streamWindow, streamWindow)-s.unread(), len(b)); room > 0 {
+		// With small chunks, wait for room for a whole one. Otherwise each short read would split the later chunks further.
+		window := cmp.Or(w.streamWindow, streamWindow)
+		if room := min(window-s.unread(), len(b)); room > 0 && room >= min(len(b), w.streamChunk, window) {
 			s.out = append(s.out, b[:room]...)
 			b, n = b[room:], n+room
 			if s.c.ended {

@@ -14,11 +14,3 @@ func OnlyRows(t *testing.T, names ...string) {
 		t.Skip("skipped with -short: other rows of the table stand for this one")
 	}
 }
-
-// Size returns short under -short, and otherwise complete.
-func Size[T any](short, complete T) T {
-	if testing.Short() {
-		return short
-	}
-	return complete
-}
