@@ -337,6 +337,7 @@ func TestDeployOfRelaysFailsNoCall(t *testing.T) {
 				d.start()
 				t.RunFor(3 * time.Second)
 				began := time.Now()
+				d.remove(old) // a pod whose only hub has left would back off for a second if the load balancer led it there again
 				if err := d.shutDown(old); err != nil || time.Since(began) > 2*time.Second {
 					t.Errorf("after %v, Shutdown returns %v", time.Since(began), err)
 				}

@@ -251,11 +251,40 @@ func (p *Port) pathsThrough(hop, to uint64, route wire.Route) (paths []callPath)
 	if !ok || route.Ticket != 0 || len(paths) > 0 && k.Dialed && remote.ToWire(k.Addr) == advertised {
 		return paths
 	}
-	paths = append(paths, p.greetAlong(p.share(k), to, route))
-	if p.cfg.DialOnly { // it would have used the advertised address for the link if that were within its reach
-		slices.Reverse(paths)
+	if p.cfg.DialOnly && len(paths) > 0 { // it would have used the advertised address for the link if that were within its reach
+		return p.linkBefore(paths[0], p.share(k), to, route)
 	}
-	return paths
+	return append(paths, p.greetAlong(p.share(k), to, route))
+}
+
+// linkBefore returns the path of the gossip link s, followed by the path direct to the advertised address of the same peer.
+//
+// The second path ends once the peer has responded on the first that it has no route to the member to. It could only get the same
+// response. If the address is out of reach, it would instead delay the next attempt until the dial times out, although the member may
+// have found a new hub within milliseconds.
+func (p *Port) linkBefore(direct callPath, s sharedLink, to uint64, route wire.Route) []callPath {
+	declined, decline := context.WithCancel(context.Background())
+	first := func(ctx context.Context) (*answer, error) {
+		conn, err := p.openAlong(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		a, err := p.greet(ctx, conn, to, route)
+		if errors.Is(err, errNoRoute) {
+			decline()
+		}
+		return a, err
+	}
+	second := func(ctx context.Context) (*answer, error) {
+		if declined.Err() != nil {
+			return nil, errNoRoute
+		}
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(declined, cancel)()
+		return direct(ctx)
+	}
+	return []callPath{first, second}
 }
 
 // dial dials the member hop at addr, and greets the node to. If isBalanced is set, addr may lead to a different node each time.
