@@ -18,8 +18,8 @@ limits() {
 # stores checks the size of a directory under steady loads, and the memory of a node whose store fails or stalls.
 stores() { full_size 'PeakSizeOfDirectory|MemoryOfShortLivedKeys' ./internal/acceptance/persisttest; }
 
-# deletions checks that millions of deletions during an absence bring no key back.
-deletions() { full_size FullSize ./internal/acceptance/deletiontest; }
+# deletions checks that no deleted key comes back in any scenario, nor after millions of deletions during an absence.
+deletions() { GOGC=400 full_size '.*' -skip='^Test(Year|Absences)$' ./internal/acceptance/deletiontest; }
 
 # year checks that a year of daily deploys leaves no exposed tombstones.
 year() { GOGC=400 full_size Year ./internal/acceptance/deletiontest; }

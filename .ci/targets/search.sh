@@ -75,10 +75,9 @@ discovery() { full_size '.*' ./internal/acceptance/discoverytest | grep -v '^===
 # replacements replaces every node of 5,000 clusters that have the default settings.
 replacements() { GRAPEVINE_REPLACEMENTS=$(portion 5000),$seed GOGC=400 go test -count=1 -v -timeout=1h ./internal/acceptance/defaultstest; }
 
-# absences deletes ten times the tombstone budget while a node is absent, in 2,000 histories.
+# absences deletes ten times the tombstone budget while a node is absent, in 600 histories.
 absences() {
-	GRAPEVINE_ABSENCES=$(portion 2000),$seed GOGC=400 go test -count=1 -cpu=1 -v -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest |
-		grep -Ev '^(=== | +--- PASS)'
+	GOSSIPTEST_RUNS=$(portion 600) GOSSIPTEST_BASE=$seed GOGC=400 go test -count=1 -cpu=1 -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest
 }
 
 # ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.

@@ -50,7 +50,7 @@ type cell struct{ clock, context string }
 
 func (c cell) String() string { return c.clock + "," + c.context }
 
-// A cluster is three nodes on the clock of a cell.
+// A cluster is three nodes from gossiptest.StartNode, on the clock of a cell.
 type cluster struct {
 	cell
 	t       *testing.T
@@ -105,8 +105,7 @@ func (e *cluster) isolateA() {
 // advance lets time pass on all clocks of the cell.
 func (e *cluster) advance(d time.Duration) {
 	if e.clock == inBubble {
-		time.Sleep(d)
-		synctest.Wait()
+		synctest.Sleep(d)
 		return
 	}
 	if e.kit != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/contexts"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // An action is the part of an operation that takes the cell's context.
@@ -150,6 +151,9 @@ func table() []operation {
 func TestTable(t *testing.T) {
 	for i, o := range table() {
 		t.Run(o.name, func(t *testing.T) {
+			if i%5 != 0 && len(o.sample) == 0 {
+				shortrun.Skip(t, "every fifth row stands for the others")
+			}
 			var oracle string
 			synctest.Test(t, func(t *testing.T) { oracle = o.run(t, cell{inBubble, realDeadline}) })
 			if want := cmp.Or(o.want, succeeds); oracle != want {

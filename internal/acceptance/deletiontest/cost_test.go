@@ -3,7 +3,6 @@ package deletiontest
 import (
 	"fmt"
 	"log/slog"
-	"net"
 	"testing"
 	"time"
 

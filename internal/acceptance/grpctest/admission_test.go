@@ -16,6 +16,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -65,6 +66,7 @@ func (r *refusals) WithGroup(string) slog.Handler      { return r }
 // TestOnlyMembersAreAdmitted dials a member with several kinds of invalid credentials. Both ends must log why the
 // link was refused.
 func TestOnlyMembersAreAdmitted(t *testing.T) {
+	shortrun.Skip(t, "uses real sockets and real time")
 	authority, other := testca.New(t), testca.New(t)
 	named := func(name string) *x509.Certificate {
 		return &x509.Certificate{Subject: pkix.Name{CommonName: name}}

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -23,6 +24,7 @@ import (
 
 // TestCallsOverSockets makes concurrent calls that fill a frame, and one that needs many, over each kind of transport.
 func TestCallsOverSockets(t *testing.T) {
+	shortrun.Skip(t, "uses real sockets and real time")
 	const loopback, smallestFrame = "127.0.0.1:0", 64 << 10
 	ca := testca.New(t)
 	mutual := func(name string) *tls.Config { return ca.Mutual(t, testca.Named(name)) }

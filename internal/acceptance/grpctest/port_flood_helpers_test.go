@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -88,21 +89,14 @@ func (r *recorder) Dial(ctx context.Context, to transport.Addr) (transport.Link,
 	if err != nil {
 		return nil, err
 	}
-	return recordedLink{l, r}, nil
-}
-
-type recordedLink struct {
-	transport.Link
-	by *recorder
-}
-
-func (l recordedLink) Send(frame []byte) error {
-	l.by.mu.Lock()
-	if len(l.by.frames) < 4 {
-		l.by.frames = append(l.by.frames, bytes.Clone(frame))
-	}
-	l.by.mu.Unlock()
-	return l.Link.Send(frame)
+	return &gossipfake.Link{Base: l, SendFunc: func(frame []byte) error {
+		r.mu.Lock()
+		if len(r.frames) < 4 {
+			r.frames = append(r.frames, bytes.Clone(frame))
+		}
+		r.mu.Unlock()
+		return l.Send(frame)
+	}}, nil
 }
 
 const (

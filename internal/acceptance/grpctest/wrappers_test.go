@@ -22,6 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -177,6 +178,7 @@ func total(byName map[string]int) (sum uint64) {
 
 // One node accepts the link and the other dials it.
 func TestMeterMatchesStats(t *testing.T) {
+	shortrun.Skip(t, "uses real sockets and real time")
 	const size = 50_000
 	for kind := range listeners {
 		var ledgers [2]ledger

@@ -1,10 +1,12 @@
 package linktest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,9 +15,11 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
-	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -25,44 +29,59 @@ const unreachableWarning = "other nodes cannot reach this node"
 type site struct {
 	nodes      int
 	advertises map[int]string // by node; the default is the listening address
-	dialOnly   int            // the node that sets DialOnly, or 0
-	seedless   int            // the node that has no seeds, or 0
+	dialOnly   []int          // the nodes that set DialOnly
+	seedless   []int          // the nodes that have no seeds
 
 	// route returns where a dial of a node leads: an address, "drop" or "reject". If it is nil, dials are not diverted.
 	route func(from int, to string) string
 }
 
-func (s site) launch(t *testing.T, network *gossiptest.Network, i int) *nodetest.Process {
-	cfg := config(network, gossip.NodeID(i))
-	cfg.DialOnly, cfg.Resolvers = i == s.dialOnly, []resolver.Resolver{network.Resolver()}
-	if i == s.seedless {
+// A siteNode is a node of a site, with its log and the address that it advertises.
+type siteNode struct {
+	*gossip.Gossip
+	log  *nodetest.Log
+	addr string
+}
+
+type siteNodes = *gossiptest.Cluster[siteNode]
+
+// run starts the nodes of the site in a simulation, and calls f.
+func (st site) run(t *testing.T, f func(s *gossiptest.Sim, c siteNodes)) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) { f(s, gossiptest.NewCluster(s, st.nodes, st.newNode)) })
+}
+
+func (st site) newNode(h *gossiptest.Host) siteNode {
+	i, cfg := h.Index(), h.Config()
+	cfg.Interval, cfg.DialOnly = 0, slices.Contains(st.dialOnly, i)
+	if slices.Contains(st.seedless, i) {
 		cfg.Resolvers = nil
 	}
-	direct := cfg.Transport
-	if s.route != nil {
-		cfg.Transport = &nodetest.BrokenTransport{Transport: direct, OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
-			switch target := s.route(i, to.String()); target {
+	direct, addr := cfg.Transport, cmp.Or(st.advertises[i], h.String())
+	cfg.Transport = &gossipfake.Transport{
+		Base:     direct,
+		AddrFunc: func() transport.Addr { return transport.MakeAddr("sim", addr) },
+		DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+			target := to.String()
+			if st.route != nil {
+				target = st.route(i, target)
+			}
+			switch target {
 			case "drop":
 				<-ctx.Done()
 				return nil, ctx.Err()
 			case "reject":
 				return nil, errors.New("rejected\x1b[2J by a firewall")
-			default:
-				return direct.Dial(ctx, transport.MakeAddr("mem", target))
 			}
-		}}
+			return direct.Dial(ctx, transport.MakeAddr("sim", target))
+		},
 	}
-	if addr := s.advertises[i]; addr != "" {
-		cfg.Transport = nodetest.Advertising{Transport: cfg.Transport, As: transport.MakeAddr("mem", addr)}
-	}
-	return nodetest.Launch(t, cfg)
+	log := recordLog(&cfg)
+	return siteNode{nodetest.New(h.Sim(), cfg), log, addr}
 }
 
-func (s site) launchAll(t *testing.T, network *gossiptest.Network) (all []*nodetest.Process) {
-	for i := range s.nodes {
-		all = append(all, s.launch(t, network, i+1))
-	}
-	return all
+func restart(c siteNodes, i int) {
+	_ = c.Stop(i) // the node may be cut off
+	c.Start(i)
 }
 
 // divert returns a route that leads to target if the condition holds.
@@ -87,23 +106,24 @@ func anchors(from int, to string) string {
 }
 
 // wantUnreachable checks that exactly the nodes with the given digits report a problem with their address, and have logged it once.
-func wantUnreachable(t *testing.T, all []*nodetest.Process, digits string) {
-	t.Helper()
-	for i, p := range all {
-		err, logged := p.Status().AddressError, len(p.Log.Records(unreachableWarning, slog.LevelWarn))
-		if !strings.Contains(digits, fmt.Sprint(i+1)) {
+func wantUnreachable(s *gossiptest.Sim, c siteNodes, digits string) {
+	s.Helper()
+	for i := range c.Len() {
+		p := c.App(i)
+		err, logged := p.Status().AddressError, len(p.log.Records(unreachableWarning, slog.LevelWarn))
+		if !strings.Contains(digits, fmt.Sprint(i)) {
 			if err != nil || logged > 0 {
-				t.Errorf("node %d: AddressError = %v, with %d warnings; want neither", i+1, err, logged)
+				s.Errorf("node %d: AddressError = %v, with %d warnings; want neither", i, err, logged)
 			}
 			continue
 		}
 		if err == nil || logged != 1 {
-			t.Errorf("node %d: AddressError = %v, with %d warnings; want an error and one warning", i+1, err, logged)
+			s.Errorf("node %d: AddressError = %v, with %d warnings; want an error and one warning", i, err, logged)
 			continue
 		}
-		for _, want := range []string{"address " + p.Addr, fmt.Sprint("see this node at n", i+1), "Config.Advertise", "--dial-only"} {
+		for _, want := range []string{"address " + p.addr, fmt.Sprint("see this node at n", i), "Config.Advertise", "--dial-only"} {
 			if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\x1b") {
-				t.Errorf("node %d: AddressError = %q, want printable text with %q", i+1, err, want)
+				s.Errorf("node %d: AddressError = %q, want printable text with %q", i, err, want)
 			}
 		}
 	}
@@ -118,37 +138,35 @@ func TestAddressCheck(t *testing.T) {
 		want string
 	}{
 		{"healthy", site{nodes: 3}, ""},
-		{"wrong address", site{nodes: 2, seedless: 1, advertises: map[int]string{2: "void"}}, "2"},
-		{"wrong address of the only seed", site{nodes: 2, seedless: 1, advertises: map[int]string{1: "void"}}, "1"},
-		{"two anchors", site{nodes: 2, advertises: map[int]string{1: "a1", 2: "a2"}, route: anchors}, "12"},
-		{"three anchors", site{nodes: 3, advertises: map[int]string{1: "a1", 2: "a2", 3: "a3"}, route: anchors}, "123"},
-		{"address of the peer", site{nodes: 2, advertises: map[int]string{2: "n1"}}, "2"},
-		{"address of a third node", site{nodes: 3, advertises: map[int]string{3: "n2"}}, "3"},
-		{"every node reaches itself", site{nodes: 3, advertises: map[int]string{1: "own", 2: "own", 3: "own"},
-			route: func(from int, to string) string { return strings.Replace(to, "own", fmt.Sprint("n", from), 1) }}, "123"},
+		{"wrong address", site{nodes: 2, seedless: []int{0}, advertises: map[int]string{1: "void"}}, "1"},
+		{"wrong address of the only seed", site{nodes: 2, seedless: []int{0}, advertises: map[int]string{0: "void"}}, "0"},
+		{"two anchors", site{nodes: 2, advertises: map[int]string{0: "a0", 1: "a1"}, route: anchors}, "01"},
+		{"three anchors", site{nodes: 3, advertises: map[int]string{0: "a0", 1: "a1", 2: "a2"}, route: anchors}, "012"},
+		{"address of the peer", site{nodes: 2, advertises: map[int]string{1: "n0"}}, "1"},
+		{"address of a third node", site{nodes: 3, advertises: map[int]string{2: "n1"}}, "2"},
+		{"every node reaches itself", site{nodes: 3, advertises: map[int]string{0: "own", 1: "own", 2: "own"},
+			route: func(from int, to string) string { return strings.Replace(to, "own", fmt.Sprint("n", from), 1) }}, "012"},
 		{"inbound firewall", site{nodes: 3,
-			route: divert("reject", func(from int, to string) bool { return from != 3 && to == "n3" })}, "3"},
-		{"closed port", site{nodes: 2, route: divert("drop", func(_ int, to string) bool { return to == "n2" })}, "2"},
-		{"dial-only", site{nodes: 3, dialOnly: 3, route: divert("drop", func(_ int, to string) bool { return to == "n3" })}, ""},
-		{"hub behind a load balancer", site{nodes: 2, dialOnly: 2, advertises: map[int]string{1: "a1"}, route: anchors}, ""},
-		{"NAT without hairpinning", site{nodes: 3, advertises: map[int]string{3: "nat"}, route: func(from int, to string) string {
-			if to == "nat" && from == 3 {
+			route: divert("reject", func(from int, to string) bool { return from != 2 && to == "n2" })}, "2"},
+		{"closed port", site{nodes: 2, route: divert("drop", func(_ int, to string) bool { return to == "n1" })}, "1"},
+		{"dial-only", site{nodes: 3, dialOnly: []int{2}, route: divert("drop", func(_ int, to string) bool { return to == "n2" })}, ""},
+		{"hub behind a load balancer", site{nodes: 2, dialOnly: []int{1}, advertises: map[int]string{0: "a0"}, route: anchors}, ""},
+		{"NAT without hairpinning", site{nodes: 3, advertises: map[int]string{2: "nat"}, route: func(from int, to string) string {
+			if to == "nat" && from == 2 {
 				return "drop"
 			}
-			return strings.Replace(to, "nat", "n3", 1)
+			return strings.Replace(to, "nat", "n2", 1)
 		}}, ""},
-		{"outbound firewall of the only peer", site{nodes: 2, route: divert("reject", dialsOf(1))}, ""},
-		{"outbound firewall of one peer", site{nodes: 3, route: divert("drop", dialsOf(2))}, ""},
+		{"outbound firewall of the only peer", site{nodes: 2, route: divert("reject", dialsOf(0))}, ""},
+		{"outbound firewall of one peer", site{nodes: 3, route: divert("drop", dialsOf(1))}, ""},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, network *gossiptest.Network) {
-				all := tt.site.launchAll(t, network)
-				pass(45 * time.Second)
-				wantUnreachable(t, all, tt.want)
-				if !testing.Short() {
-					pass(time.Minute)
-					wantUnreachable(t, all, tt.want)
-				}
+			shortrun.OnlyRows(t, "wrong address", "address of a third node", "inbound firewall", "outbound firewall of the only peer")
+			tt.site.run(t, func(s *gossiptest.Sim, c siteNodes) {
+				s.RunFor(45 * time.Second)
+				wantUnreachable(s, c, tt.want)
+				s.RunFor(shortrun.Size(time.Minute, 0))
+				wantUnreachable(s, c, tt.want)
 			})
 		})
 	}
@@ -157,26 +175,27 @@ func TestAddressCheck(t *testing.T) {
 // TestAddressCheckFollowsFirewall blocks the port of a running node, which must notice when a peer restarts, and opens it
 // again. The cluster must then stop dialing.
 func TestAddressCheckFollowsFirewall(t *testing.T) {
-	bubble(t, func(t *testing.T, network *gossiptest.Network) {
-		var isBlocked atomic.Bool
-		s := site{nodes: 3, route: divert("drop", func(from int, to string) bool { return isBlocked.Load() && from != 3 && to == "n3" })}
-		all := s.launchAll(t, network)
-		pass(30 * time.Second)
-		isBlocked.Store(true)
-		all[0].Cancel()
-		all[0] = s.launch(t, network, 1)
-		pass(time.Minute)
-		wantUnreachable(t, all, "3")
-		isBlocked.Store(false)
-		pass(30 * time.Second)
-		if err, logged := all[2].Status().AddressError, all[2].Log.Count("peers can dial this node again"); err != nil || logged != 1 {
-			t.Errorf("with the port open, AddressError = %v, and the recovery is logged %d times; want nil, and once", err, logged)
+	var dials atomic.Int64
+	st := site{nodes: 3, route: func(_ int, to string) string {
+		dials.Add(1)
+		return to
+	}}
+	st.run(t, func(s *gossiptest.Sim, c siteNodes) {
+		s.RunFor(30 * time.Second)
+		open := s.Impose(fault.Fault{Kind: fault.Firewall, Nodes: []int{2}})
+		restart(c, 0)
+		s.RunFor(time.Minute)
+		wantUnreachable(s, c, "2")
+		open()
+		s.RunFor(30 * time.Second)
+		if err, logged := c.App(2).Status().AddressError, c.App(2).log.Count("peers can dial this node again"); err != nil || logged != 1 {
+			s.Errorf("with the port open, AddressError = %v, and the recovery is logged %d times; want nil, and once", err, logged)
 		}
-		pass(time.Minute)
-		before := network.Stats().Dials
-		pass(time.Minute)
-		if n := network.Stats().Dials - before; n != 0 {
-			t.Errorf("the idle cluster dialed %d times in a minute, want 0", n)
+		s.RunFor(time.Minute)
+		dials.Store(0)
+		s.RunFor(time.Minute)
+		if n := dials.Load(); n != 0 {
+			s.Errorf("the idle cluster dialed %d times in a minute, want 0", n)
 		}
 	})
 }
@@ -185,25 +204,23 @@ func TestAddressCheckFollowsFirewall(t *testing.T) {
 func TestAddressCheckIgnoresOutages(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for _, after := range []time.Duration{2, 11, 12, 18, 30} {
-		bubble(t, func(t *testing.T, network *gossiptest.Network) {
-			var isDown atomic.Bool
-			s := site{nodes: 3, route: divert("reject", func(int, string) bool { return isDown.Load() })}
-			all := s.launchAll(t, network)
-			pass(after*time.Second - time.Millisecond)
+		var isDown atomic.Bool
+		st := site{nodes: 3, route: divert("reject", func(int, string) bool { return isDown.Load() })}
+		st.run(t, func(s *gossiptest.Sim, c siteNodes) {
+			s.RunFor(after*time.Second - time.Millisecond)
 			isDown.Store(true)
-			pass(12 * time.Second)
+			s.RunFor(12 * time.Second)
 			isDown.Store(false)
-			network.Partition([]transport.Addr{transport.MakeAddr("mem", "n3")})
-			pass(40 * time.Second)
-			network.Heal()
-			for i := range all {
-				pass(after * time.Second)
-				wantUnreachable(t, all, "")
-				all[i].Cancel()
-				all[i] = s.launch(t, network, i+1)
+			c.Partition(2)
+			s.RunFor(40 * time.Second)
+			c.Heal()
+			for i := range c.Len() {
+				s.RunFor(after * time.Second)
+				wantUnreachable(s, c, "")
+				restart(c, i)
 			}
-			pass(40 * time.Second)
-			wantUnreachable(t, all, "")
+			s.RunFor(40 * time.Second)
+			wantUnreachable(s, c, "")
 		})
 	}
 }

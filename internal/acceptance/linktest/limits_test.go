@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -34,6 +35,7 @@ func TestLimitsAboveTransportLimit(t *testing.T) {
 		{"only the frame", gossip.Limits{Value: 1 << 20, Frame: 7 << 20}, 4 << 20, 1 << 20, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
+			shortrun.OnlyRows(t, "defaults")
 			synctest.Test(t, func(t *testing.T) {
 				opts := gossiptest.NetworkOptions{Latency: time.Millisecond, MaxFrame: tt.carried}
 				net := gossiptest.NewNetwork(nil, &opts)

@@ -13,48 +13,61 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
+
+// wrapAccepted returns a transport that passes each link that base accepts through wrap.
+func wrapAccepted(base transport.Transport, wrap func(transport.Link) transport.Link) transport.Transport {
+	return &gossipfake.Transport{Base: base, AcceptFunc: func() (transport.Link, error) {
+		l, err := base.Accept()
+		if err != nil {
+			return nil, err
+		}
+		return wrap(l), nil
+	}}
+}
 
 // TestNodeDialsAgainAfterBrokenLink makes a node's first link fail in each way that a faulty transport can fail.
 // The next link must work.
 func TestNodeDialsAgainAfterBrokenLink(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
-		fail   func(*nodetest.BrokenLink)
+		fail   func(*gossipfake.Link)
 		logged string
 	}{
-		{name: "Send fails", fail: func(l *nodetest.BrokenLink) {
-			l.OnSend = func([]byte) error {
+		{name: "Send fails", fail: func(l *gossipfake.Link) {
+			l.SendFunc = func([]byte) error {
 				return fmt.Errorf("send: %w: broken pipe", transport.ErrClosed)
 			}
 		}},
-		{name: "Send panics", fail: func(l *nodetest.BrokenLink) {
-			l.OnSend = func([]byte) error { panic("no buffer") }
+		{name: "Send panics", fail: func(l *gossipfake.Link) {
+			l.SendFunc = func([]byte) error { panic("no buffer") }
 		}},
-		{name: "Send exits", fail: func(l *nodetest.BrokenLink) {
-			l.OnSend = func([]byte) error { runtime.Goexit(); return nil }
+		{name: "Send exits", fail: func(l *gossipfake.Link) {
+			l.SendFunc = func([]byte) error { runtime.Goexit(); return nil }
 		}},
-		{name: "frame too large", fail: func(l *nodetest.BrokenLink) {
-			l.OnSend = func([]byte) error { return transport.ErrFrameTooLarge }
+		{name: "frame too large", fail: func(l *gossipfake.Link) {
+			l.SendFunc = func([]byte) error { return transport.ErrFrameTooLarge }
 		}, logged: "lower Limits.Frame"},
-		{name: "Recv panics", fail: func(l *nodetest.BrokenLink) {
-			l.OnRecv = func() ([]byte, error) { panic("no memory") }
+		{name: "Recv panics", fail: func(l *gossipfake.Link) {
+			l.RecvFunc = func() ([]byte, error) { panic("no memory") }
 		}, logged: "no memory"},
-		{name: "Recv exits", fail: func(l *nodetest.BrokenLink) {
-			l.OnRecv = func() ([]byte, error) { runtime.Goexit(); return nil, nil }
+		{name: "Recv exits", fail: func(l *gossipfake.Link) {
+			l.RecvFunc = func() ([]byte, error) { runtime.Goexit(); return nil, nil }
 		}, logged: "Goexit"},
-		{name: "Recv exits after a frame", fail: func(l *nodetest.BrokenLink) {
+		{name: "Recv exits after a frame", fail: func(l *gossipfake.Link) {
 			frames := 0
-			l.OnRecv = func() ([]byte, error) {
+			l.RecvFunc = func() ([]byte, error) {
 				frames++
 				if frames > 1 {
 					runtime.Goexit()
 				}
-				return l.Link.Recv()
+				return l.Base.Recv()
 			}
 		}, logged: "Goexit"},
 	} {
@@ -64,16 +77,15 @@ func TestNodeDialsAgainAfterBrokenLink(t *testing.T) {
 				var log nodetest.Log
 				cfg.Logger = log.Logger(slog.LevelDebug)
 				links := 0
-				cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-					OnAccept: func(l transport.Link) transport.Link {
-						links++
-						if links > 1 {
-							return l
-						}
-						bad := &nodetest.BrokenLink{Link: l}
-						tt.fail(bad)
-						return bad
-					}}
+				cfg.Transport = wrapAccepted(cfg.Transport, func(l transport.Link) transport.Link {
+					links++
+					if links > 1 {
+						return l
+					}
+					bad := &gossipfake.Link{Base: l}
+					tt.fail(bad)
+					return bad
+				})
 				a, b := start(t, cfg), start(t, config(net, 2))
 				pass(20 * time.Second)
 				if links < 2 {
@@ -99,34 +111,33 @@ func TestNodeDialsAgainAfterBrokenLink(t *testing.T) {
 func TestUnsentLastFrameDoesNotKeepLink(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-			OnAccept: func(l transport.Link) transport.Link {
-				closed := make(chan struct{})
-				go func() { // until the link is closed
-					for _, err := l.Recv(); err == nil; _, err = l.Recv() {
-					}
-					close(closed)
-				}()
-				return &nodetest.BrokenLink{
-					Link:   l,
-					OnSend: func([]byte) error { <-closed; return transport.ErrClosed },
-					OnRecv: func() func() ([]byte, error) {
-						frames := [][]byte{hello(nil), []byte("garbage")}
-						return func() ([]byte, error) {
-							if len(frames) == 0 {
-								<-closed
-								return nil, transport.ErrClosed
-							}
-							f := frames[0]
-							frames = frames[1:]
-							if len(frames) == 0 {
-								time.Sleep(time.Millisecond) // wait until the response to the Hello is being sent
-							}
-							return f, nil
-						}
-					}(),
+		cfg.Transport = wrapAccepted(cfg.Transport, func(l transport.Link) transport.Link {
+			closed := make(chan struct{})
+			go func() { // until the link is closed
+				for _, err := l.Recv(); err == nil; _, err = l.Recv() {
 				}
-			}}
+				close(closed)
+			}()
+			return &gossipfake.Link{
+				Base:     l,
+				SendFunc: func([]byte) error { <-closed; return transport.ErrClosed },
+				RecvFunc: func() func() ([]byte, error) {
+					frames := [][]byte{hello(nil), []byte("garbage")}
+					return func() ([]byte, error) {
+						if len(frames) == 0 {
+							<-closed
+							return nil, transport.ErrClosed
+						}
+						f := frames[0]
+						frames = frames[1:]
+						if len(frames) == 0 {
+							time.Sleep(time.Millisecond) // wait until the response to the Hello is being sent
+						}
+						return f, nil
+					}
+				}(),
+			}
+		})
 		g := start(t, cfg)
 		stranger := nodetest.NewPeer(t, net)
 		stranger.Connect(cfg.Transport.Addr())
@@ -150,7 +161,11 @@ func TestTransportCloseErrorIsLogged(t *testing.T) {
 			cfg := config(net, 1)
 			var log nodetest.Log
 			cfg.Logger = log.Logger(slog.LevelDebug)
-			cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport, OnClose: closing}
+			base := cfg.Transport
+			cfg.Transport = &gossipfake.Transport{Base: base, CloseFunc: func() error {
+				base.Close()
+				return closing()
+			}}
 			_, stop := startStop(t, cfg)
 			pass(time.Second)
 			if err := stop(); err != nil {
@@ -193,8 +208,9 @@ func TestD24ClusterIDIsAdopted(t *testing.T) {
 // them join.
 func TestMaxPeers(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		size := shortrun.Size[gossip.NodeID](30, 10)
 		var nodes []*gossip.Gossip
-		for id := range gossip.NodeID(30) {
+		for id := range size {
 			cfg := config(net, id+1)
 			cfg.MaxPeers = 3
 			if id > 0 {
@@ -204,7 +220,7 @@ func TestMaxPeers(t *testing.T) {
 			nodes = append(nodes, start(t, cfg))
 		}
 		var redirected, redirectedUs uint64
-		for range 200 {
+		for range shortrun.Size(200, 100) {
 			pass(50 * time.Millisecond)
 			for _, g := range nodes {
 				if in, out := len(g.Incoming()), len(g.Outgoing()); in > 3 || out > 3 {
@@ -217,7 +233,7 @@ func TestMaxPeers(t *testing.T) {
 			s := g.Stats()
 			redirected += s.Redirected
 			redirectedUs += s.RedirectedUs
-			for id := range gossip.NodeID(30) {
+			for id := range size {
 				if _, err := g.GetNodeDescriptor(id + 1); err != nil {
 					t.Errorf("node %d: %v", g.GetNodeID(), err)
 				}

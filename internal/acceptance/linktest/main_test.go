@@ -8,5 +8,6 @@ import (
 
 func TestMain(m *testing.M) {
 	shortrun.CollectLessOften()
+	shortrun.SimulateOnce()
 	m.Run()
 }

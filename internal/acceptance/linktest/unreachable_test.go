@@ -13,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -151,8 +152,8 @@ func TestAddressOfRetiredSeedIsReused(t *testing.T) {
 			return []transport.Addr{seed.WithServerName("old.example")}, nil
 		})}
 		good := cfg.Transport
-		cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-			OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		cfg.Transport = &gossipfake.Transport{Base: good,
+			DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 				if retired.Load() && to.ServerName() == "old.example" {
 					return nil, &tls.CertificateVerificationError{Err: errors.New("valid for new.example")}
 				}

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"os"
 	"runtime"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,25 +29,18 @@ var churnTimers = gossip.Timers{
 	TombstoneTTL: 10 * time.Minute, Ping: 10 * time.Second, Sentinel: 10 * time.Minute, ClusterID: 10 * time.Minute,
 }
 
-// A sizedStore is a Store that knows its size.
-type sizedStore struct {
-	storage.Memory
-	sizes sync.Map // maps each key to its length plus that of its value
+// keysOf returns all keys of a store.
+func keysOf(t *testing.T, store storage.Store) []string {
+	keys, err := store.List(t.Context(), "")
+	must(t, err)
+	return keys
 }
 
-func (s *sizedStore) Put(ctx context.Context, key string, value []byte) error {
-	s.sizes.Store(key, len(key)+len(value))
-	return s.Memory.Put(ctx, key, value)
-}
-
-func (s *sizedStore) Delete(ctx context.Context, key string) error {
-	s.sizes.Delete(key)
-	return s.Memory.Delete(ctx, key)
-}
-
-func (s *sizedStore) size() (n int) {
-	for _, size := range s.sizes.Range {
-		n += size.(int)
+// sizeOf returns the total length of the keys and values in a store.
+func sizeOf(t *testing.T, store storage.Store) (n int) {
+	for _, key := range keysOf(t, store) {
+		value, _ := store.Get(t.Context(), key) // the node may have deleted the key since
+		n += len(key) + len(value)
 	}
 	return n
 }
@@ -60,7 +52,7 @@ type service struct {
 	seeds  []transport.Addr
 	nodes  []*gossip.Gossip
 	stops  []func() error
-	stores [3]sizedStore
+	stores [3]storage.Memory
 }
 
 func (s *service) newNode(name string, store storage.Store) (*gossip.Gossip, transport.Addr) {
@@ -155,8 +147,8 @@ func (s *service) joinBytes(name string) int {
 // heapWithoutStores empties the Stores, which stand for disks, and returns the size of the live heap.
 func (s *service) heapWithoutStores() int {
 	for i := range s.stores {
-		for key := range s.stores[i].sizes.Range {
-			must(s.t, s.stores[i].Delete(s.t.Context(), key.(string)))
+		for _, key := range keysOf(s.t, &s.stores[i]) {
+			must(s.t, s.stores[i].Delete(s.t.Context(), key))
 		}
 	}
 	return heap.Live()
@@ -174,7 +166,7 @@ func measureChurn(t *testing.T, pods int, idle time.Duration) (f footprint) {
 			s.runPod(n)
 		}
 		time.Sleep(idle)
-		f.stored = s.stores[0].size()
+		f.stored = sizeOf(t, &s.stores[0])
 		f.heap = s.heapWithoutStores()
 		f.join = s.joinBytes("probe")
 		for _, stop := range s.stops {

@@ -140,8 +140,8 @@ func TestHeapPerCountedByte(t *testing.T) {
 			used := measure(min(entries(), 20<<20/(size+1))) - before
 			ratio := float64(used) / float64(p.receiver.Usage().Bytes)
 			p.t.Logf("values of %d bytes: %.2f bytes of heap per counted byte", size, ratio)
-			if ratio > 1.4 {
-				p.t.Errorf("the ratio is %.2f, want at most 1.4", ratio)
+			if ratio < 0.7 || ratio > 1.4 {
+				p.t.Errorf("the ratio is %.2f, want 0.7 to 1.4", ratio)
 			}
 		})
 	}

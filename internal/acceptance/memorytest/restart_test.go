@@ -3,10 +3,13 @@ package memorytest
 import (
 	"testing"
 	"testing/synctest"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // TestRewriteAfterRestartKeepsNoMemory checks that a key does not remember a writer whose origin has been dropped.
 func TestRewriteAfterRestartKeepsNoMemory(t *testing.T) {
+	shortrun.Skip(t, "fills a large heap twice")
 	synctest.Test(t, func(t *testing.T) {
 		r := newReplica(t, 10_000)
 		before := r.fill(0)

@@ -8,20 +8,21 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// A hangingTransport never completes a dial of the address "hang".
-type hangingTransport struct{ transport.Transport }
-
-func (t hangingTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	if to.String() == "hang" {
-		<-ctx.Done()
-		return nil, ctx.Err()
-	}
-	return t.Transport.Dial(ctx, to)
+// withHangingDial returns a transport that never completes a dial of the address "hang".
+func withHangingDial(base transport.Transport) transport.Transport {
+	return &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		if to.String() == "hang" {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return base.Dial(ctx, to)
+	}}
 }
 
 // One seed of node 2 hangs, and the only hub, node 0, cannot be reached. The other seed is the dial-only node 1, which
@@ -49,7 +50,7 @@ func TestJoinsBackOffWhileSeedHangs(t *testing.T) {
 						seeds = []transport.Addr{at("hang"), at("n1")}
 					}
 					cfg.DialOnly = h.Index() == 1
-					cfg.Transport, cfg.Resolvers = hangingTransport{cfg.Transport}, []resolver.Resolver{resolver.Static(seeds...)}
+					cfg.Transport, cfg.Resolvers = withHangingDial(cfg.Transport), []resolver.Resolver{resolver.Static(seeds...)}
 					return nodetest.New(s, cfg)
 				})
 				s.RunFor(2 * time.Second)

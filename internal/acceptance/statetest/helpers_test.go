@@ -28,6 +28,9 @@ const (
 )
 
 // bubble runs f in virtual time. It fails the test if a goroutine remains afterward, so f must close its nodes.
+//
+// This harness is not gossiptest.Run, because a simulation runs one goroutine at a time, and would hide the races that these tests look
+// for. Nor does it use gossiptest.StartNode, because nodes start concurrently here, and a call in Setup may rightly make a start fail.
 func bubble(t *testing.T, f func(t *testing.T, network *gossiptest.Network)) {
 	synctest.Test(t, func(t *testing.T) {
 		existed := make(map[string]bool)

@@ -69,22 +69,22 @@ const (
 
 var argumentKinds = []argumentKind{valid, zero, canceled}
 
-// TestEveryMethodInEveryState calls each method twice, in each state and with each kind of arguments. The samples include
-// every method too, but only in some combinations.
+// TestEveryMethodInEveryState calls each method twice, in each state and with each kind of arguments. The default sample
+// includes every method too, but only in some combinations. That of -short includes a quarter of the methods.
 func TestEveryMethodInEveryState(t *testing.T) {
 	stride := 5
 	switch {
 	case os.Getenv("GRAPEVINE_FULL") == "1":
 		stride = 1
 	case testing.Short():
-		stride = len(states) * len(argumentKinds)
+		stride = 4*len(states)*len(argumentKinds) + 1
 	}
 
 	var methods []method
 	runCell(t, states[0], func(_ *testing.T, s *subject) { methods = s.methods() })
 	cells := 0
 	for i, m := range methods {
-		position := i
+		position := i * (len(states)*len(argumentKinds) + 2) // shifts the sampled combinations from one method to the next
 		for _, st := range states {
 			for _, kind := range argumentKinds {
 				position++

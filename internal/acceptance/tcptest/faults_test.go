@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 type idle struct{}
@@ -176,7 +177,7 @@ func TestCloseAfterCrash(t *testing.T) {
 
 // TestStreamUnderChaos checks that faults of the network neither lose, repeat nor reorder the data of a stream.
 func TestStreamUnderChaos(t *testing.T) {
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, shortrun.Size(10, 1), func(s *gossiptest.Sim) {
 		a, b := connect(s, newHosts(s, 2))
 		s.StrictTCP()
 		s.Chaos(fault.Chaos{Count: 20, Within: 10 * time.Second, Kinds: []fault.Kind{

@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
@@ -117,20 +118,15 @@ type loggedNode struct {
 	replaced atomic.Int64 // the number of replaced dials that have returned
 }
 
-// A replacingTransport applies the outcomes of its node.
-type replacingTransport struct {
-	transport.Transport
-	node *loggedNode
-}
-
-func (r replacingTransport) Unwrap() transport.Transport { return r.Transport }
-
-func (r replacingTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	if outcome, ok := r.node.outcomes.Load(to); ok {
-		defer r.node.replaced.Add(1)
-		return outcome.(dialOutcome)(ctx)
-	}
-	return r.Transport.Dial(ctx, to)
+// replacing returns a transport that applies the outcomes of n.
+func (n *loggedNode) replacing(base transport.Transport) transport.Transport {
+	return &gossipfake.Transport{Base: base, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		if outcome, ok := n.outcomes.Load(to); ok {
+			defer n.replaced.Add(1)
+			return outcome.(dialOutcome)(ctx)
+		}
+		return base.Dial(ctx, to)
+	}}
 }
 
 // newLogged returns a node that has not started, and its configuration.
@@ -139,7 +135,7 @@ func newLogged(t *testing.T, tr transport.Transport, id gossip.NodeID, seeds ...
 	cfg := gossip.Config{
 		ClusterID: "test",
 		NodeID:    id,
-		Transport: replacingTransport{tr, n},
+		Transport: n.replacing(tr),
 		Logger:    n.log.Logger(slog.LevelWarn),
 	}
 	if len(seeds) > 0 {
@@ -210,7 +206,8 @@ func eventually(condition func() bool) bool {
 	return true
 }
 
-// cluster starts the nodes of a test. They use TLS with valid certificates.
+// cluster starts the nodes of a test. They use TLS with valid certificates, on real sockets and in real time, because the
+// errors under test come from the kernel and from the TLS handshakes of both transports.
 type cluster struct {
 	t      *testing.T
 	kind   kind

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
@@ -135,7 +136,7 @@ func (c cluster) startBesideMember(outcome dialOutcome) *loggedNode {
 func TestRefusedDialIsLogged(t *testing.T) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	for _, k := range kinds {
+	for n, k := range kinds {
 		all := mistakes(t, k)
 		for i, o := range occasions {
 			for j, m := range all {
@@ -143,7 +144,7 @@ func TestRefusedDialIsLogged(t *testing.T) {
 				switch {
 				case m.isUnexplained && !o.isRetried:
 					continue
-				case testing.Short() && (isSlow || j != i && o.name != "Join"): // Join has every mistake, and the others one each
+				case testing.Short() && (isSlow || j != i || i%len(kinds) != n): // each occasion has one mistake, on one transport
 					continue
 				}
 				marker := o.marker
@@ -184,7 +185,7 @@ func TestRefusalOfListedMember(t *testing.T) {
 				}
 				return closedPort(ctx)
 			}
-			from.Transport = &nodetest.BrokenTransport{Transport: inner, OnDial: dial}
+			from.Transport = &gossipfake.Transport{Base: inner, DialFunc: dial}
 		}
 		block(&member, cfg.Transport.Addr())
 		block(&cfg, member.Transport.Addr())
@@ -332,7 +333,7 @@ func TestRefusalAtFirstRecv(t *testing.T) {
 				if err != nil {
 					return nil, err
 				}
-				return &nodetest.BrokenLink{Link: link, OnRecv: func() ([]byte, error) { return nil, refusal }}, nil
+				return &gossipfake.Link{Base: link, RecvFunc: func() ([]byte, error) { return nil, refusal }}, nil
 			})
 			n.wantWarning(t, "certificate revoked", o.marker)
 		})

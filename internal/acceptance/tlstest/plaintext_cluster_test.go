@@ -24,6 +24,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -71,12 +72,10 @@ func neverFailed(s *gossiptest.Sim, n *grapevine.Node) {
 // node must receive a write, call the restarted node, and list exactly its plaintext links. The last two nodes are
 // dial-only. The test of the same name in gossipd covers shared keys.
 func TestRollingEncryption(t *testing.T) {
+	shortrun.Skip(t, "performs hundreds of TLS handshakes")
 	const size = 4
 	for _, k := range kinds {
 		t.Run(k.name, func(t *testing.T) {
-			if k.name == "grpctransport" {
-				nodetest.SkipIfShort(t, "performs hundreds of TLS handshakes")
-			}
 			ca := testca.New(t)
 			var configs [size]*tls.Config
 			for i := range configs {

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// cluster runs a gossip node on each host.
+// cluster runs a gossip node on each host. It does not use gossiptest.Run, which is built on the World that these tests check.
 type cluster struct {
 	w     *simhost.World
 	nodes []*gossip.Gossip

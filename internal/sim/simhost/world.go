@@ -8,8 +8,6 @@
 // which goroutine goes first. A seed produces the same simulation every time, on any number of processors and with
 // or without the race detector, as long as goroutines share only data that they explicitly pass to each other.
 //
-// This package lies beneath gossiptest.Run, so its own tests cannot use that kit. They run whole nodes directly on a World.
-//
 // For the technique and its limits, see guidobattiston.com/posts/dst-go (2026) and J. Aten on golang-nuts (12
 // October 2025).
 package simhost

@@ -22,7 +22,7 @@ import (
 
 var pass = nodetest.Pass
 
-// A cluster is a set of nodes in a synctest bubble. It records the events of the first node's View.
+// A cluster is a set of nodes from gossiptest.NewNode, in a synctest bubble. It records the events of the first node's View.
 type cluster struct {
 	t     *testing.T
 	net   *gossiptest.Network
@@ -60,6 +60,7 @@ func (c *cluster) start(configure func(*gossip.Config)) *gossiptest.Node {
 	c.t.Helper()
 	n := gossiptest.NewNode(c.t, &gossiptest.NodeOptions{Network: c.net,
 		Configure: func(cfg *gossip.Config) {
+			cfg.Interval = 0 // the default, with which idle time is cheaper
 			if configure != nil {
 				configure(cfg)
 			}
