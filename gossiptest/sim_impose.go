@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
 )
 
 // Impose begins the fault f immediately, and returns a function that ends it. Use it for a condition that is part of the scenario,
@@ -23,7 +24,7 @@ import (
 // [Cluster.PowerOff].
 func (s *Sim) Impose(f fault.Fault) (end func()) {
 	switch err := f.Check(math.MaxInt); {
-	case stopsHosts(f.Kind):
+	case activefaults.StopsNodes(f.Kind):
 		panic(fmt.Sprintf("gossiptest: Impose: a fault of kind %v stops hosts; call Cluster.Crash or Cluster.PowerOff", f.Kind))
 	case f.At != 0 || f.For != 0 || f.Every != 0:
 		panic(fmt.Sprintf("gossiptest: Impose: %v has a schedule; leave At, For and Every zero, or call Sim.Faults", f))
@@ -36,8 +37,4 @@ func (s *Sim) Impose(f fault.Fault) (end func()) {
 	defer s.mu.Unlock()
 	s.coverage.imposed = append(s.coverage.imposed, f)
 	return end
-}
-
-func stopsHosts(k fault.Kind) bool {
-	return slices.Contains([]fault.Kind{fault.Crash, fault.Wipe, fault.Restart, fault.Silence, fault.PowerLoss}, k)
 }

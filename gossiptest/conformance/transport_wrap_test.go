@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -56,6 +57,7 @@ func wrapAll(h conformance.TransportHarness, prepare func(*gossiptest.Weather)) 
 func passAll(*gossiptest.Packet) gossiptest.Verdict { return gossiptest.Verdict{} }
 
 func TestWrapKeepsTheContract(t *testing.T) {
+	shortrun.Skip(t, "runs the whole suite five times")
 	delayed := memnetHarness()
 	delayed.MaxFrame = 0 // Wrap detects an oversized delayed frame only after Send has returned
 	for _, c := range []struct {
@@ -73,9 +75,6 @@ func TestWrapKeepsTheContract(t *testing.T) {
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if testing.Short() && c.name != "loss" {
-				t.Skip("with -short, only the harshest conditions are tested")
-			}
 			h := wrapAll(c.harness, c.prepare)
 			h.Timeout = 24 * time.Hour
 			if c.name != "loss" {
