@@ -15,10 +15,8 @@ var sample = shortrun.Sample{OneIn: 6, Short: []string{
 	"TestEvictionOfExposedTombstonesIsReported",
 	"TestDeletedCountStaysDeleted/budget",
 	"TestDeploysLeaveNoTombstones/random_names_without_disks",
-	"TestAbsenceLastsUntilReturn/its_name_returns_with_an_empty_disk",
-	"TestAbsenceWhileClocksAreBehind",
+	"TestAbsenceLastsUntilReturn/the_others_crash_together",
 	"TestAbsenceBehindPartition",
-	"TestExposed/the_same,_then_all_others_restart",
 	"TestForgottenRecordSparesVersionedWrite/ephemeral/long_absence",
 	"TestForgottenRecordSparesVersionedWrite/evicted/stop",
 	"TestOverdueRecordStillRemovesReplacedValue/versioned=true",
@@ -32,11 +30,11 @@ var sample = shortrun.Sample{OneIn: 6, Short: []string{
 	"TestDirKeepsEntries",
 	"TestWhatIsPersisted/[]string{\"flag:\"}",
 	"TestAnnouncementEndsPersistedValue",
-	"TestDeletedPresenceStaysOffTheDisk",
 }}
 
 func TestMain(m *testing.M) {
 	shortrun.CollectLessOften()
+	shortrun.UseOneProcessor()
 	if os.Getenv("GOSSIPTEST_CHECK") == "" {
 		os.Setenv("GOSSIPTEST_CHECK", "none") // a scenario has one seed, so a second run of that seed would double its cost
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -82,6 +83,7 @@ func TestYear(t *testing.T) {
 	}
 	for name, hasDisks := range map[string]bool{"stable names with disks": true, "random names without disks": false} {
 		inShop(t, name, func(s *shop) {
+			shortrun.OnlyRows(s.T, "stable names with disks")
 			s.tombstones = sessions / 4
 			perDay, leavesAt := sessions/10, max(days-lastDays-2*month, 0)
 			nodes := []*grapevine.Node{s.start("pod-0", hasDisks), s.start("pod-1", hasDisks)}

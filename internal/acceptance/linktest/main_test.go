@@ -8,6 +8,7 @@ import (
 
 func TestMain(m *testing.M) {
 	shortrun.CollectLessOften()
+	shortrun.UseOneProcessor()
 	shortrun.SimulateOnce()
 	m.Run()
 }

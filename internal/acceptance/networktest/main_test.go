@@ -67,6 +67,7 @@ var sample = shortrun.Sample{OneIn: 5, Short: []string{
 
 func TestMain(m *testing.M) {
 	shortrun.CollectLessOften()
+	shortrun.UseOneProcessor()
 	shortrun.SimulateOnce()
 	sample.Main(m)
 }

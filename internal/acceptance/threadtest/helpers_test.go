@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 const (
@@ -24,12 +25,37 @@ const (
 	rounds = 20
 )
 
+// Each race takes time to find anything, so -short runs one for each part of the API, instead of shortening all.
+var sample = shortrun.Sample{OneIn: 1, Short: []string{
+	"TestAnnouncedKeyLastsUntilLastWithdrawal",
+	"TestCallIsHandledAtMostOnce",
+	"TestChangesOfDescriptorDoNotUndoEachOther",
+	"TestCounterCountsEachAdditionOnce",
+	"TestSubscriptionStartsWhenSubscribeIsCalled",
+	"TestLimiterOnOneNodeIsExact",
+	"TestMembersReflectEventsAndOwnChanges",
+	"TestEveryReadSeesOwnWrite",
+	"TestSnapshotJoinsQueuedAndPublishedWrites",
+	"TestUnfinishedIterationKeepsNoLaterValue",
+	"TestNothingRunsAfterClose",
+	"TestSecondCloseWaitsForTheFirst",
+	"TestUpdateSeesWriteJustBeforeItsOwn",
+	"TestUpdateSeesQueuedVersionedWrite",
+	"TestViewVersionCountsQueuedWrite",
+	"TestViewChangesListBriefState",
+	"TestViewChangesListBriefKeyThatGetHasReturned",
+	"TestRefusedWriteThatNobodyHasReadCausesNoBatch",
+	"TestPeerHasWriteAfterPutWithReplicas",
+	"TestNoCallBeginsAfterUnregister",
+}}
+
 // With more threads than cores, the kernel interrupts goroutines at any instruction, even on a small machine.
 func TestMain(m *testing.M) {
 	if os.Getenv("GOMAXPROCS") == "" {
 		runtime.GOMAXPROCS(max(8, runtime.NumCPU()))
 	}
-	m.Run()
+	shortrun.CollectLessOften()
+	sample.Main(m)
 }
 
 // A race runs loops in parallel. It reports each kind of failed check once, with a count, when the test ends.
@@ -45,6 +71,7 @@ type race struct {
 
 // newRace returns a race without loops. The test fails if it ends without a check.
 func newRace(t *testing.T) *race {
+	sample.Admit(t)
 	r := &race{T: t, failed: map[string]int{}, first: map[string]string{}}
 	t.Cleanup(func() {
 		r.mu.Lock()

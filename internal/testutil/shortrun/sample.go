@@ -14,11 +14,11 @@ import (
 // A Sample selects among the scenarios of a package that has too many for every run. GRAPEVINE_FULL=1 runs all of them.
 // It is safe for concurrent use.
 type Sample struct {
-	// Short holds the names of the scenarios that run under -short, as go test prints them.
+	// Short holds the names of the scenarios that run under -short, as go test prints them. A name includes its subtests.
 	Short []string
 
 	// OneIn makes the complete tests run one in so many subtests, chosen by a hash of the name. They also run the scenarios in Short, and
-	// those that are not subtests.
+	// those that are not subtests. It must not be zero.
 	OneIn uint32
 
 	seen sync.Map // the elements of Short that Admit has been called with
@@ -27,9 +27,11 @@ type Sample struct {
 // Admit skips t unless the sample includes it.
 func (s *Sample) Admit(t *testing.T) {
 	t.Helper()
-	switch name := t.Name(); {
-	case slices.Contains(s.Short, name):
-		s.seen.Store(name, true)
+	name := t.Name()
+	listed := slices.IndexFunc(s.Short, func(short string) bool { return strings.HasPrefix(name+"/", short+"/") })
+	switch {
+	case listed >= 0:
+		s.seen.Store(s.Short[listed], true)
 	case testing.Short():
 		t.Skip("skipped with -short: other scenarios stand for this one")
 	case os.Getenv("GRAPEVINE_FULL") == "" && strings.Contains(name, "/") && crc32.ChecksumIEEE([]byte(name))%s.OneIn != 0:

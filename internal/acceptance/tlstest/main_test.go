@@ -1,0 +1,13 @@
+package tlstest_test
+
+import (
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
+)
+
+func TestMain(m *testing.M) {
+	shortrun.CollectLessOften()
+	shortrun.UseOneProcessor()
+	m.Run()
+}
