@@ -66,6 +66,14 @@ func TestLargeValueOverThinLine(t *testing.T) {
 				s.grow(5, 5)
 				all := s.running()
 				s.countAlarms(nil)
+				// A real line carries one packet at a time, so the adverts of the other peers arrive after the writer's first packet.
+				// The simulated one shares its rate continuously, and would let them overtake it.
+				t.Rule(func(p *gossiptest.Packet) (v gossiptest.Verdict) {
+					if p.To == 5 && tt.writer != 5 && p.From != tt.writer {
+						v.Late = time.Duration(s.packet) * time.Second / time.Duration(tt.rate)
+					}
+					return v
+				})
 				logged, large := logLengths(all), strings.Repeat("x", tt.size)
 				s.all[tt.writer].put(t, "routes", large)
 				next := time.AfterFunc(time.Second, func() { _ = s.all[tt.writer].AddInfo("flag", []byte("on"), 0) })
