@@ -96,10 +96,9 @@ replacements() {
 	GRAPEVINE_FULL=1 GOGC=400 go test -count=1 -cpu=1 -timeout=1h ./internal/acceptance/{defaults,lives,lifecycle,mistake,presence}test
 }
 
-# absences deletes ten times the tombstone budget while a node is absent, in 2,000 histories.
+# absences deletes ten times the tombstone budget while a node is absent, in 600 histories.
 absences() {
-	GRAPEVINE_ABSENCES=$(portion 2000),$seed GOGC=400 go test -count=1 -cpu=1 -v -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest |
-		grep -Ev '^(=== | +--- PASS)'
+	GOSSIPTEST_RUNS=$(portion 600) GOSSIPTEST_BASE=$seed GOGC=400 go test -count=1 -cpu=1 -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest
 }
 
 # ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.

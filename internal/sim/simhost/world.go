@@ -129,6 +129,8 @@ type World struct {
 
 	strictTCP  bool               // StrictTCP was called
 	codeHashes map[callers]uint64 // caches the results of hashCode
+
+	streamWindow, streamChunk int // see SetStreamSizes
 }
 
 // A simulation counts as livelocked once it has spent this fraction of Options.MaxSteps at one instant. A lower limit would
