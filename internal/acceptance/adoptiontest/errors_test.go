@@ -353,3 +353,14 @@ func TestFullDatabase(t *testing.T) {
 		d.until(30*time.Second, "the pod is ready", func() bool { return len(d.running) == 1 })
 	})
 }
+
+func TestPlaintextDoesNotHideOtherKeys(t *testing.T) {
+	withKey := func(b byte) option {
+		return func(p *pod) { p.cfg.Keys, p.cfg.AllowPlaintext = [][]byte{slices.Repeat([]byte{b}, 32)}, true }
+	}
+	run(t, func(d *deployment) {
+		d.start(alone, withKey(1)).set("secret", "1", stored)
+		_, err := d.tryStart(alone, withKey(2))
+		d.wantError(err, gossip.ErrOtherStore, "other keys")
+	})
+}

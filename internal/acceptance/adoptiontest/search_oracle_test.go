@@ -17,6 +17,7 @@ type oracle struct {
 	writes    map[string][]*attempt
 	additions []*attempt // of 1 to the counter
 	losses    []period
+	pauses    []period
 }
 
 // An attempt is a call that may have had an effect.
@@ -59,6 +60,15 @@ func (o *oracle) noteFailover(lag time.Duration) {
 	o.losses = append(o.losses, period{o.sim.Now() - lag, o.sim.Now()})
 }
 
+// pausedSince returns the length of the pauses that end after the given time. A frame waits for a paused pod, and the age of an entry
+// does not include its time in transit (rule E3).
+func (o *oracle) pausedSince(since time.Duration) (total time.Duration) {
+	for _, p := range o.pauses {
+		total += max(p.to-max(p.from, since), 0)
+	}
+	return total
+}
+
 // isBinding reports whether a was confirmed before the given time, and at no time within the lag of a failover until then.
 func (o *oracle) isBinding(a *attempt, asOf time.Duration) bool {
 	mayHaveLost := func(loss period) bool { return loss.to <= asOf && a.from <= loss.to && loss.from <= a.to }
@@ -75,7 +85,7 @@ func (o *oracle) verify(p *pod, asOf time.Duration) error {
 				allowed, binding = nil, a
 			}
 			left := a.from + a.ttl - o.sim.Now()
-			if a.ttl == 0 || left > -expiryMargin {
+			if a.ttl == 0 || left > -expiryMargin-o.pausedSince(a.from) {
 				allowed = append(allowed, a.value)
 			}
 			if a.ttl > 0 && left < expiryMargin {

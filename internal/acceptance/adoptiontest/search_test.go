@@ -244,6 +244,7 @@ func (x *search) event() {
 	case 10:
 		pause := fault.Fault{Kind: fault.Pause, At: x.Now(), For: x.upTo(settle), Nodes: []int{one.index}}
 		x.Faults(pause)
+		x.pauses = append(x.pauses, period{pause.At, pause.End()})
 		x.RunFor(pause.For + time.Millisecond)
 	case 11:
 		x.failOver(x.upTo(shortLag))

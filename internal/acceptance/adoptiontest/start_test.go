@@ -399,3 +399,43 @@ func TestPodsWithoutNames(t *testing.T) {
 		d.restart().want("kept", "1")
 	})
 }
+
+// A start reads the store of a pod that it cannot reach, and fails to read an orphan. That pod then takes the orphan over.
+func TestEntriesMoveAfterAFailedRead(t *testing.T) {
+	each(t, []string{"errors", "one call hangs", "same ID"}, func(d *deployment, how string) {
+		mover := d.start(alone, withID(1))
+		mover.set("other", "1", stored)
+		old := d.start(alone, withID(9))
+		old.set("kept", "1", stored)
+		d.crash(old)
+		began, hasHung, hasListed := d.Now(), false, 0
+		if how == "one call hangs" { // the mover's container restarts, and reads a little more slowly
+			d.crash(mover)
+		}
+		d.rule = func(p *pod, c call) verdict {
+			isOld := readsSegment(c) && strings.HasPrefix(c.Key, old.prefix())
+			switch {
+			case p.index == 2 && how == "errors":
+				return failIf(isOld)
+			case p.index == 2 && how == "same ID": // the database is out of reach between the load and the first List of the start
+				if listsTable(c) {
+					hasListed++
+				}
+				return failIf(hasListed >= 2 && d.Now() < began+100*time.Second)
+			case p.index == 2 && isOld && !hasHung:
+				hasHung = true
+				return verdict{Hang: true}
+			}
+			return verdict{}
+		}
+		id := gossip.NodeID(2)
+		switch how {
+		case "one call hangs":
+			d.At(d.Now()+time.Second, func() { d.start(alone, withID(1)) })
+		case "same ID":
+			id = 1
+		}
+		p := d.start(alone, withID(id))
+		p.want("kept", "1")
+	})
+}

@@ -49,6 +49,7 @@ type Adopter struct {
 	worker *persist.Worker
 
 	stores   map[uint64]*otherStore // by owner, as of the last List
+	ownKeys  []string               // the sorted keys of the node's own store, likewise
 	listedAt int64                  // the monotonic time at which that List began
 	orphans  atomic.Int64           // the last result of countOrphans
 
@@ -132,6 +133,10 @@ func (a *Adopter) open(attempts int, done func(error)) {
 			a.open(attempts-1, done)
 		default:
 			delete(l.keys, a.cfg.NodeID)
+			a.stores = make(map[uint64]*otherStore, len(l.keys))
+			for owner, keys := range l.keys {
+				a.stores[owner] = &otherStore{owner: owner, keys: keys}
+			}
 			a.orphans.Store(int64(len(l.keys))) // the node knows of no member yet
 			done(err)
 		}
@@ -206,7 +211,8 @@ func (a *Adopter) list(done func(error)) {
 
 func (a *Adopter) noteListing(l listing, began int64) {
 	a.cfg.Step(core.Input{Kind: core.InListed, Owners: slices.Sorted(maps.Keys(l.keys))})
-	if !has(l.keys[a.cfg.NodeID], infodb.IndexKey) { // another node has taken this one for dead, or the table has gone back in time
+	a.ownKeys = l.keys[a.cfg.NodeID]
+	if !has(a.ownKeys, infodb.IndexKey) { // another node has taken this one for dead, or the table has gone back in time
 		a.own.Entries.Inspect()
 	}
 	delete(l.keys, a.cfg.NodeID)

@@ -36,8 +36,7 @@ type claim struct {
 	Keys    []string `json:"keys"` // the result of Fingerprints
 }
 
-// Fingerprints returns the value of Config.Keys for a node with the given shared keys. Two nodes have a fingerprint in common if they
-// have a key in common, or if both can do without one. Each step of a rotation, or of turning encryption on, therefore overlaps the last.
+// Fingerprints returns the value of Config.Keys for a node with the given shared keys.
 func Fingerprints(keys [][]byte, allowsPlaintext bool) (fingerprints []string) {
 	for _, key := range keys {
 		mac := hmac.New(sha256.New, key)
@@ -72,11 +71,18 @@ func (c *claim) check(found *claim) error {
 			infodb.ErrOtherStore, found.Version, c.Version)
 	case found.Cluster != c.Cluster:
 		return c.otherCluster(found)
-	case !slices.ContainsFunc(c.Keys, func(key string) bool { return slices.Contains(found.Keys, key) }):
+	case !c.sharesKey(found):
 		return fmt.Errorf("%w: the nodes that share it have other keys; give this node one of their keys, or give its cluster a store of its own. "+
 			"If the store is a copy, or the keys are lost, stop all of its nodes and delete %q from it", infodb.ErrOtherStore, claimKey)
 	}
 	return nil
+}
+
+// sharesKey reports whether two nodes have a key in common, or one has none and the other allows that. Each step of a rotation, or of
+// turning encryption on, therefore overlaps the last.
+func (c *claim) sharesKey(other *claim) bool {
+	bothHaveKeys := len(c.Keys) > 1 && len(other.Keys) > 1 // if both also have noKey
+	return slices.ContainsFunc(c.Keys, func(key string) bool { return slices.Contains(other.Keys, key) && (key != noKey || !bothHaveKeys) })
 }
 
 func (c *claim) otherCluster(found *claim) error {

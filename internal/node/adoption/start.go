@@ -23,14 +23,27 @@ var errMoved = errors.New("segments that the store had listed were gone before t
 //
 // The node must end up with everything that the table held when it first listed it, although it reads one store at a time. Suppose that
 // it reads B, that B then takes A over, and that the node finds A empty. It has then missed A's entries in both places. So every
-// segment of a listing must still be there when its store is read, or else the node begins again.
+// segment of a listing must still be there when its store is read, or else the node begins again. It then also reads its own store
+// again, to which another process with its ID may have moved the entries.
 type start struct {
 	isRead    map[uint64]bool // the stores that have been read whole, by owner
 	hasFailed map[uint64]bool // the stores for which that has failed
 	hasListed bool            // whether a List has preceded the reads in isRead
+	hasMoved  bool            // whether the node has had to begin again
 	pause     time.Duration   // the delay after the latest failure, or 0
 
 	isFromZero bool // whether the start has ended without a source
+}
+
+func (s *start) beginAgain() {
+	clear(s.isRead)
+	s.hasListed, s.hasMoved = false, true
+}
+
+// stillHas reports whether the last List has shown all segments among the given keys of a store.
+func (a *Adopter) stillHas(owner uint64, keys []string) bool {
+	s := cmp.Or(a.stores[owner], new(otherStore))
+	return !slices.ContainsFunc(keys, func(key string) bool { return infodb.IsSegment(key) && !has(s.keys, key) })
 }
 
 func (a *Adopter) beginStart() {
@@ -56,13 +69,25 @@ func (a *Adopter) isNeeded(s *otherStore) bool {
 // startRound lists the table, and reads the stores that are needed. Without a source, it ends the start only at a second List. A List is
 // no snapshot, so the first may have omitted both an orphan and the new store that has taken it over.
 func (a *Adopter) startRound() {
+	unread := make(map[uint64][]string)
+	for _, s := range a.filter(a.isNeeded) {
+		unread[s.owner] = s.keys
+	}
 	a.list(func(err error) {
 		if err != nil {
 			a.report(err)
 			a.retryStart(err)
 			return
 		}
+		for owner, keys := range unread {
+			if !a.stillHas(owner, keys) {
+				a.start.beginAgain()
+			}
+		}
 		needed := a.filter(a.isNeeded)
+		if own := (&otherStore{owner: a.cfg.NodeID, keys: a.ownKeys}); a.start.hasMoved && a.isNeeded(own) {
+			needed = append(needed, own)
+		}
 		if len(needed) == 0 && (a.start.hasListed || a.hasSource()) {
 			a.endStart()
 			return
@@ -89,8 +114,7 @@ func (a *Adopter) readNeeded(stores []*otherStore, failed error) {
 	a.read(s, func(isWhole bool) {
 		a.start.isRead[s.owner], a.start.hasFailed[s.owner] = isWhole, !isWhole
 		if !isWhole && s.err == nil {
-			clear(a.start.isRead)
-			a.start.hasListed = false
+			a.start.beginAgain()
 			a.readNeeded(nil, errMoved)
 			return
 		}
