@@ -61,11 +61,13 @@ store_faults() {
 	GRAPEVINE_POWER_LOSSES=$(portion 200),$seed go test -count=1 -timeout=1h -run='^TestNodeLosesPower$' ./storage/filestore
 }
 
-# overlaps runs two processes on one store: first the aimed cases at every call of the store, and then the search.
+# overlaps runs two processes on one store: first the aimed cases, and then the search. Unless the searches are shortened, the aimed cases
+# visit every call of the store.
 overlaps() {
 	local package=./internal/acceptance/overlaptest status=0
-	full_size '.*' -skip='^TestOverlaps$' "$package" | grep -Ev '^(=== | +--- PASS)' || status=1
-	GRAPEVINE_OVERLAPS=$(portion 7000),$seed go test -count=1 -v -timeout=1h -run='^TestOverlaps$' "$package" || status=1
+	GOSSIPTEST_BASE=$seed GRAPEVINE_EXHAUSTIVE=$((percent >= 100)) full_size '.*' -skip='^TestOverlaps$' "$package" |
+		grep -Ev '^(=== | +--- PASS|gossiptest: .* runs with )' || status=1
+	GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=$(portion 2500) go test -count=1 -cpu=1 -v -timeout=1h -run='^TestOverlaps$' "$package" || status=1
 	return "$status"
 }
 

@@ -15,12 +15,15 @@ type adapter struct{ *grapevine.Node }
 
 // startAdapter is a startFunc.
 func startAdapter(ctx context.Context, cfg nodeConfig) (node, error) {
-	persist := keyPrefix + cfg.persists
+	var persist []string
+	if cfg.store != nil {
+		persist = []string{keyPrefix + cfg.persists}
+	}
 	n, err := grapevine.Start(ctx, grapevine.Config{
 		Cluster:   "any", // Configure replaces it, because only gossip.Config may name no cluster
 		Name:      cfg.name,
 		Store:     cfg.store,
-		Persist:   []string{persist},
+		Persist:   persist,
 		Transport: cfg.transport,
 		Resolvers: cfg.resolvers,
 		Clock:     cfg.clock,

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -16,28 +15,13 @@ import (
 // another node uses the store, and no confirmed write may be lost.
 func TestCorrectStoreRaisesNoAlarm(t *testing.T) {
 	t.Parallel()
-	const parts = 4 // subtests that run in parallel
-	all := seeds(t, workload{short: 4, complete: 100, full: 1000})
-	var starts atomic.Int64
-	t.Cleanup(func() {
-		t.Logf("%d seeds, %d of %d starts succeeded", len(all), starts.Load(), len(all)*runsPerSeed)
+	inWorlds(t, workload{short: 1, complete: 4, full: 40}.size(), func(w *world) {
+		s := newSuccession(w)
+		if err := s.play(); err != nil {
+			w.Error(err)
+		}
+		w.Sometimes("a start succeeds", s.starts > 0)
 	})
-	for part := range min(parts, len(all)) {
-		t.Run(fmt.Sprint("part_", part), func(t *testing.T) {
-			t.Parallel()
-			for i := part; i < len(all); i += parts {
-				var err error
-				inWorld(t, all[i], func(w *world) {
-					s := newSuccession(w)
-					err = s.play()
-					starts.Add(int64(s.starts))
-				})
-				if err != nil {
-					t.Errorf("%s: %v", replay(all[i]), err)
-				}
-			}
-		})
-	}
 }
 
 // runsPerSeed is the number of processes in a succession.
@@ -52,11 +36,14 @@ type succession struct {
 	size     int // the limit on the size of a value
 	lag      int // the mean number of calls after which a failed write lands
 	starts   int // how many starts have succeeded
+
+	calls int            // how many calls of the store all processes have made
+	late  map[int][]call // the failed writes that have yet to land, by the value of calls at which they do
 }
 
 func newSuccession(w *world) *succession {
-	r := w.random()
-	w.latency = 10 * time.Millisecond
+	r := w.Rand()
+	w.db.Latency = 10 * time.Millisecond
 	return &succession{
 		world:    w,
 		r:        r,
@@ -64,6 +51,7 @@ func newSuccession(w *world) *succession {
 		keys:     pick(r, 3, 30, 300),
 		size:     pick(r, 10, 300, 20_000),
 		lag:      pick(r, 8, 40, 200),
+		late:     make(map[int][]call),
 	}
 }
 
@@ -83,7 +71,7 @@ func (s *succession) play() error {
 			return err
 		}
 		if oneIn(s.r, 2) {
-			s.db.setCapacity(0)
+			s.db.SetCapacity(0)
 		}
 	}
 	have, err := s.tryRead(s.settings)
@@ -93,21 +81,34 @@ func (s *succession) play() error {
 	return s.ledger.audit(have).err()
 }
 
-// faults returns the injector of one process. Its calls fail at a random rate, and it may crash at one of them.
+// faults returns the injector of one process. Its calls fail at a random rate, and it may crash at one of them. A write that
+// is interrupted lands late, as some of those that fail do. It waits for a number of calls, so that it may land during any later start.
 func (s *succession) faults() injector {
-	rate := pick(s.r, 0, 0.01, 0.05, 0.3)
-	crashAt := int64(0) // never
-	if oneIn(s.r, 2) {
-		crashAt = int64(20 + s.r.IntN(1+s.r.IntN(200)))
+	r := fork(s.r)
+	rate := pick(r, 0, 0.01, 0.05, 0.3)
+	crashAt := 0 // never
+	if oneIn(r, 2) {
+		crashAt = s.calls + 20 + r.IntN(1+r.IntN(200))
 	}
-	var calls atomic.Int64
-	return func(_ call, r *rand.Rand) fault {
-		f := fault{lateCalls: 1 + int(r.ExpFloat64()*float64(s.lag))}
+	return func(c call) fault {
+		s.calls++
+		for _, write := range s.late[s.calls] {
+			write.Apply()
+		}
+		delete(s.late, s.calls)
+		lag := 1 + int(r.ExpFloat64()*float64(s.lag))
+		postpone := func() { s.late[s.calls+lag] = append(s.late[s.calls+lag], c) }
+
+		f := fault{onInterrupt: postpone}
 		switch {
-		case calls.Add(1) == crashAt:
+		case s.calls == crashAt:
 			f.outcome = crashes
 		case r.Float64() < rate:
 			f.outcome = pick(r, fails, failsAfterEffect, landsLate)
+		}
+		if f.outcome == landsLate {
+			postpone()
+			return fault{outcome: fails}
 		}
 		return f
 	}
@@ -119,13 +120,13 @@ func (s *succession) write(p *process) {
 		if !p.isRunning() {
 			return
 		}
-		c := change{key: fmt.Sprint(p.addr, "/", s.r.IntN(s.keys)), value: valueOf(fmt.Sprint(i), s.r.IntN(s.size))}
+		c := change{key: fmt.Sprint(p.label, "/", s.r.IntN(s.keys)), value: valueOf(fmt.Sprint(i), s.r.IntN(s.size))}
 		_ = p.commit(c, 5*time.Second) // the ledger records which are confirmed
 		switch s.r.IntN(40) {
 		case 0:
-			time.Sleep(35 * time.Second)
+			s.RunFor(35 * time.Second)
 		case 1:
-			s.db.setCapacity(pick(s.r, 0, s.db.size()+s.r.IntN(20*s.size)))
+			s.db.SetCapacity(pick(s.r, 0, s.storedBytes()+s.r.IntN(20*s.size)))
 		}
 	}
 }
@@ -136,11 +137,11 @@ func (p *process) falseAlarm() error {
 	<-p.ended
 	for _, text := range []string{"another node", "has lost", "had lost", "did not show", "stalled"} {
 		if lines := p.logged(text); len(lines) > 0 {
-			return fmt.Errorf("%s has logged %.400s, want no line with %q", p.addr, lines[0], text)
+			return fmt.Errorf("%s has logged %.400s, want no line with %q", p.label, lines[0], text)
 		}
 	}
 	if err := errors.Join(p.startErr, p.closeErr); errors.Is(err, gossip.ErrOtherStore) {
-		return fmt.Errorf("%s: Start or Close = %w, want no error that wraps ErrOtherStore", p.addr, err)
+		return fmt.Errorf("%s: Start or Close = %w, want no error that wraps ErrOtherStore", p.label, err)
 	}
 	return nil
 }

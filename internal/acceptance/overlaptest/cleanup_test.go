@@ -2,13 +2,10 @@ package overlaptest
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // This file checks that a node keeps its store small, and that neither a write nor a Shutdown waits for that.
@@ -16,13 +13,13 @@ import (
 // TestShutdownDuringCompaction shuts a process down at each call of its compactions, and makes the store slow from then on.
 func TestShutdownDuringCompaction(t *testing.T) {
 	const size = 100_000
-	skipLargeIfShort(t, size)
-	atEveryCall(t, 10, func(w *world, tg *target) {
+	skipIfLarge(t, size)
+	atEveryCall(t, func(w *world, tg *target) {
 		p := w.start("alone", pod())
 		p.load("before", 40, size)
 		w.must(p.erase("before0"))
 		p.overwrite(5, 6*size)
-		p.inject(func(call, *rand.Rand) fault {
+		p.inject(func(call) fault {
 			if tg.count() >= 0 {
 				return fault{stall: 200 * time.Millisecond}
 			}
@@ -50,8 +47,8 @@ func TestShutdownDuringCleanup(t *testing.T) {
 		p.overwrite(1, 100_000)
 		deleting := make(chan struct{})
 		var isSlow atomic.Bool
-		p.inject(func(c call, _ *rand.Rand) fault {
-			if c.method == "Delete" && !isSlow.Swap(true) {
+		p.inject(func(c call) fault {
+			if c.Method == "Delete" && !isSlow.Swap(true) {
 				close(deleting)
 			}
 			if isSlow.Load() {
@@ -66,7 +63,7 @@ func TestShutdownDuringCleanup(t *testing.T) {
 		began := time.Now()
 		w.must(p.shutdown())
 		if got, limit := time.Since(began), 2*time.Second; got > limit {
-			w.t.Errorf("Shutdown took %v, want at most %v", got, limit)
+			w.Errorf("Shutdown took %v, want at most %v", got, limit)
 		}
 		w.wantIntact(pod())
 	})
@@ -77,23 +74,23 @@ func TestWriteAfterOutageOfDelete(t *testing.T) {
 	aimed(t, func(w *world) {
 		p := w.start("alone", pod())
 		p.load("before", 900, 1000)
-		p.inject(func(c call, _ *rand.Rand) fault {
-			if c.method == "Delete" {
+		p.inject(func(c call) fault {
+			if c.Method == "Delete" {
 				return fault{outcome: fails}
 			}
 			return fault{}
 		})
-		p.overwrite(workload{short: 400, complete: 1000, full: 1000}.size(), 10)
-		time.Sleep(5 * time.Minute)
+		p.overwrite(workload{short: 150, complete: 400, full: 1000}.size(), 10)
+		w.RunFor(5 * time.Minute)
 
-		p.inject(func(call, *rand.Rand) fault { return fault{stall: 20 * time.Millisecond} })
+		p.inject(func(call) fault { return fault{stall: 20 * time.Millisecond} })
 		for range 100 {
 			w.must(p.storeNew(5 * time.Second))
-			time.Sleep(time.Second)
+			w.RunFor(time.Second)
 		}
-		time.Sleep(time.Hour)
-		if got := len(w.db.snapshot()); got > maxIdleKeys {
-			w.t.Errorf("keys in the store = %d, want at most %d", got, maxIdleKeys)
+		w.RunFor(time.Hour)
+		if got := w.db.Stats().Keys; got > maxIdleKeys {
+			w.Errorf("keys in the store = %d, want at most %d", got, maxIdleKeys)
 		}
 	})
 }
@@ -101,14 +98,14 @@ func TestWriteAfterOutageOfDelete(t *testing.T) {
 // TestValueSizeAfterFailedPuts checks that failed calls leave nothing behind in later values, which must keep the size that the contract
 // of the store names.
 func TestValueSizeAfterFailedPuts(t *testing.T) {
-	nodetest.SkipIfShort(t, "makes thousands of writes")
+	skipUnlessFull(t, "makes thousands of writes")
 	t.Parallel()
 	aimed(t, func(w *world) {
 		first := w.start("first", pod())
 		first.load("key", 900, 1000)
 		var puts atomic.Int64
-		first.inject(func(c call, _ *rand.Rand) fault {
-			if c.method == "Put" && puts.Add(1)%5 == 0 {
+		first.inject(func(c call) fault {
+			if c.Method == "Put" && puts.Add(1)%5 == 0 {
 				return fault{outcome: fails}
 			}
 			return fault{}
@@ -123,8 +120,8 @@ func TestValueSizeAfterFailedPuts(t *testing.T) {
 			second.load("key", 900, 1000)
 		}
 		second.overwrite(640, 10)
-		if got, limit := w.db.takeUsage().largest, 1<<20+8<<10; got > limit {
-			w.t.Errorf("the largest value has %d bytes, want at most %d", got, limit)
+		if got, limit := w.largestPut, 1<<20+8<<10; got > limit {
+			w.Errorf("the largest value has %d bytes, want at most %d", got, limit)
 		}
 	})
 }
@@ -133,18 +130,20 @@ func TestValueSizeAfterFailedPuts(t *testing.T) {
 const maxIdleKeys = 100
 
 // TestYear checks that neither the number of keys nor the size of the store grows with the age of a node. The node writes and deletes
-// every day, and is deployed every third day, with an overlap. Only the full size lasts for a year.
+// every day, and is deployed every third day, with an overlap. Only the exhaustive tests last for a year.
 func TestYear(t *testing.T) {
 	t.Parallel()
-	const day = 24 * time.Hour
-	days := workload{short: 2, complete: 40, full: 365}.size()
+	rest := time.Duration(workload{short: 1, complete: 24, full: 24}.size()) * time.Hour
+	days := workload{short: 2, complete: 4, full: 40}.size()
+	if isExhaustive() {
+		days = 365
+	}
 	aimed(t, func(w *world) {
-		w.limit.Reset(time.Duration(2*days) * day)
 		s := pod()
 		s.ping = time.Hour
 		p := w.start("first", s)
-		p.load("before", 1000, 100)
-		firstSize := w.db.size()
+		p.load("before", workload{short: 300, complete: 1000, full: 1000}.size(), 100)
+		firstSize := w.storedBytes()
 
 		keys, size := 0, 0
 		for i := range days {
@@ -159,12 +158,12 @@ func TestYear(t *testing.T) {
 			key := fmt.Sprint("day", i)
 			w.must(p.commit(change{key: key, value: key}, patience))
 			w.must(p.erase(key))
-			time.Sleep(day)
-			keys, size = max(keys, len(w.db.snapshot())), max(size, w.db.size())
+			w.RunFor(rest)
+			keys, size = max(keys, w.db.Stats().Keys), max(size, w.storedBytes())
 		}
-		w.t.Logf("in %d days, the store had at most %d keys and %d bytes, for %d bytes at first", days, keys, size, firstSize)
+		w.Logf("in %d days, the store had at most %d keys and %d bytes, for %d bytes at first", days, keys, size, firstSize)
 		if keys > maxIdleKeys || size > 2*firstSize {
-			w.t.Errorf("want at most %d keys and %d bytes", maxIdleKeys, 2*firstSize)
+			w.Errorf("want at most %d keys and %d bytes", maxIdleKeys, 2*firstSize)
 		}
 		w.wantIntact(s)
 	})

@@ -2,7 +2,6 @@ package overlaptest
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,14 +14,15 @@ import (
 func TestOneDelayedWrite(t *testing.T) {
 	t.Parallel()
 	const delayedCalls = 24
+	rows := newTable(t)
 	for ending, end := range endings() {
 		for _, size := range []int{300, 3000} {
 			for _, writes := range []int{0, 3, 35} {
-				t.Run(fmt.Sprintf("%s/%d_bytes/%d_writes", ending, size, writes), func(t *testing.T) {
-					atEveryCall(t, delayedCalls, func(w *world, tg *target) {
+				rows.add(fmt.Sprintf("%s/%d_bytes/%d_writes", ending, size, writes), func(t *testing.T) {
+					atEveryCall(t, func(w *world, tg *target) {
 						old := w.start("old", pod())
 						old.fill("before", 30, 100)
-						time.Sleep(time.Minute)
+						w.RunFor(time.Minute)
 						old.overwrite(8, size) // the first compaction deletes one key for each entry, which would make most runs alike
 
 						release := make(chan struct{})
@@ -30,11 +30,11 @@ func TestOneDelayedWrite(t *testing.T) {
 							<-release
 							return fault{isCommitted: true}
 						})
-						old.inject(func(c call, r *rand.Rand) fault {
-							if !c.isWrite() || tg.calls.Load() == delayedCalls {
+						old.inject(func(c call) fault {
+							if !c.IsWrite() || tg.calls.Load() == delayedCalls {
 								return fault{}
 							}
-							return delayed(c, r)
+							return delayed(c)
 						})
 						for tg.calls.Load() <= int64(min(tg.number, delayedCalls-1)) {
 							_ = old.send(change{key: hotKey, value: valueOf(old.newKey(), size)}, true, time.Second)
@@ -45,7 +45,7 @@ func TestOneDelayedWrite(t *testing.T) {
 							next.churn(3000, true)
 						}
 						close(release)
-						time.Sleep(time.Second)
+						w.RunFor(time.Second)
 						end(old)
 						end(next)
 						w.wantIntact(pod())
@@ -54,11 +54,13 @@ func TestOneDelayedWrite(t *testing.T) {
 			}
 		}
 	}
+	rows.run()
 }
 
 // TestLatePut lets a Put time out, and take effect after later writes of its entry have been confirmed.
 func TestLatePut(t *testing.T) {
 	const lateBy = 5 * time.Minute
+	rows := newTable(t)
 	for _, tt := range []struct {
 		name          string
 		version       time.Time
@@ -71,13 +73,13 @@ func TestLatePut(t *testing.T) {
 		{name: "repaired", version: farFuture, then: func() change { return change{value: "good", version: time.Now(), isRepair: true} }},
 		{name: "evicted", maxTombstones: 16, then: func() change { return change{} }, deletions: 100},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		rows.add(tt.name, func(t *testing.T) {
 			aimed(t, func(w *world) {
 				s := pod()
 				s.maxTombstones = tt.maxTombstones
 				p := w.start("alone", s)
 				p.load("cold", 1000, 100)
-				isMistaken := func(c call) bool { return c.carries("mistaken") }
+				isMistaken := carrying("mistaken")
 				p.inject(faultAtNth(1, isMistaken, fault{outcome: landsLate, lateBy: lateBy}))
 				w.must(p.commit(change{key: "x", value: "mistaken", version: tt.version}, patience))
 				last := tt.then()
@@ -88,7 +90,7 @@ func TestLatePut(t *testing.T) {
 					w.must(p.erase(fmt.Sprint("brief", i)))
 				}
 
-				time.Sleep(lateBy)
+				w.RunFor(lateBy)
 				w.wantIntact(pod())
 				p.overwrite(100, 3000)
 				p.wantShown()
@@ -97,6 +99,7 @@ func TestLatePut(t *testing.T) {
 			})
 		})
 	}
+	rows.run()
 }
 
 // deadCallKinds returns the outcomes of a call on a dead connection, by name.
@@ -107,29 +110,31 @@ func deadCallKinds() map[string]outcome {
 // TestDeadCall lets the next one or three calls of a method hang. All other calls work, so the node must store again within maxOutage
 // of the last.
 func TestDeadCall(t *testing.T) {
+	rows := newTable(t)
 	for name, kind := range deadCallKinds() {
 		for _, method := range []string{"Get", "Put", "Delete", "List"} {
 			for _, count := range []int64{1, 3} {
-				t.Run(fmt.Sprintf("%s/%d_%s", name, count, method), func(t *testing.T) {
+				rows.add(fmt.Sprintf("%s/%d_%s", name, count, method), func(t *testing.T) {
 					aimed(t, func(w *world) {
 						p := w.start("alone", pod())
 						p.fill("before", 1, 100)
+						began := time.Now()
 						var calls atomic.Int64
-						p.inject(func(c call, _ *rand.Rand) fault {
-							if c.method == method && calls.Add(1) <= count {
+						p.inject(func(c call) fault {
+							if c.Method == method && calls.Add(1) <= count {
 								return fault{outcome: kind}
 							}
 							return fault{}
 						})
 						for calls.Load() < count { // a Delete or a Get may come only after a compaction
-							if calls.Load() > 0 && p.untroubledFor(w.began) > time.Hour {
-								w.t.Fatalf("the node has not called %s again within an hour", method)
+							if calls.Load() > 0 && p.untroubledFor(began) > time.Hour {
+								w.Fatalf("the node has not called %s again within an hour", method)
 							}
 							p.churn(16<<10, true)
-							time.Sleep(5 * time.Second)
+							w.RunFor(5 * time.Second)
 						}
-						if err := p.storeNew(maxOutage - p.untroubledFor(w.began)); err != nil {
-							w.t.Errorf("%v after the last dead call, Put with Stored = %v, want nil", maxOutage, err)
+						if err := p.storeNew(maxOutage - p.untroubledFor(began)); err != nil {
+							w.Errorf("%v after the last dead call, Put with Stored = %v, want nil", maxOutage, err)
 						}
 						w.wantIntact(pod())
 					})
@@ -137,14 +142,16 @@ func TestDeadCall(t *testing.T) {
 			}
 		}
 	}
+	rows.run()
 }
 
 // TestDeadCallAtStart lets each call of a start hang. Start must get past the call, or fail, so that a supervisor can try again.
 func TestDeadCallAtStart(t *testing.T) {
 	t.Parallel()
+	rows := newTable(t)
 	for name, kind := range deadCallKinds() {
-		t.Run(name, func(t *testing.T) {
-			atEveryCall(t, 32, func(w *world, tg *target) {
+		rows.add(name, func(t *testing.T) {
+			atEveryCall(t, func(w *world, tg *target) {
 				first := w.start("first", pod())
 				first.fill("before", 3, 100)
 				w.must(first.shutdown())
@@ -153,7 +160,7 @@ func TestDeadCallAtStart(t *testing.T) {
 				select {
 				case <-p.started:
 				case <-time.After(maxOutage):
-					w.t.Fatalf("Start still waits after %v", maxOutage)
+					w.Fatalf("Start still waits after %v", maxOutage)
 				}
 				p.inject(nil)
 				if p.startErr != nil {
@@ -165,17 +172,18 @@ func TestDeadCallAtStart(t *testing.T) {
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestAbandonedPutArrives lets a Put ignore its context, and take effect an hour later.
 func TestAbandonedPutArrives(t *testing.T) {
 	aimed(t, func(w *world) {
 		p := w.start("alone", pod())
-		isSlow := func(c call) bool { return c.carries("slow") }
+		isSlow := carrying("slow")
 		p.inject(faultAtNth(1, isSlow, fault{stall: time.Hour, isCommitted: true}))
 		w.must(p.commit(change{key: "x", value: "slow"}, maxOutage))
 		w.must(p.commit(change{key: "x", value: "last"}, patience))
-		time.Sleep(2 * time.Hour)
+		w.RunFor(2 * time.Hour)
 		p.wantShown()
 		w.wantIntact(pod())
 	})
@@ -185,8 +193,8 @@ func TestAbandonedPutArrives(t *testing.T) {
 func TestVerySlowPuts(t *testing.T) {
 	aimed(t, func(w *world) {
 		p := w.start("alone", pod())
-		p.inject(func(c call, _ *rand.Rand) fault {
-			if c.method == "Put" {
+		p.inject(func(c call) fault {
+			if c.Method == "Put" {
 				return fault{stall: 5 * time.Minute}
 			}
 			return fault{}

@@ -1,7 +1,6 @@
 package overlaptest
 
 import (
-	"math/rand/v2"
 	"sync"
 	"testing"
 	"time"
@@ -14,9 +13,9 @@ func TestDeletionDuringRewrite(t *testing.T) {
 		first := w.start("first", pod())
 		first.load("before", 3, 100)
 		second := w.start("second", pod())
-		time.Sleep(time.Minute)
-		second.inject(func(c call, _ *rand.Rand) fault {
-			if c.method == "Put" {
+		w.RunFor(time.Minute)
+		second.inject(func(c call) fault {
+			if c.Method == "Put" {
 				return fault{outcome: landsLate, lateBy: 300 * time.Millisecond}
 			}
 			return fault{}
@@ -25,19 +24,19 @@ func TestDeletionDuringRewrite(t *testing.T) {
 		second.crash()
 		w.must(first.send(change{key: "k", value: "new"}, true, patience))
 		first.churn(50_000, true) // the write that overwrites this value is a rewrite
-		time.Sleep(300 * time.Millisecond)
+		w.RunFor(300 * time.Millisecond)
 
 		var once sync.Once
-		first.inject(func(c call, _ *rand.Rand) fault {
+		first.inject(func(c call) fault {
 			once.Do(func() { _ = first.send(change{key: "k"}, false, patience) })
-			if c.method == "Put" {
+			if c.Method == "Put" {
 				return fault{outcome: crashesAfterEffect}
 			}
 			return fault{}
 		})
 		first.churn(100, true)
 		if got := w.read(pod())["k"]; got == "old" {
-			w.t.Errorf("k = %q, want the confirmed value or none", got)
+			w.Errorf("k = %q, want the confirmed value or none", got)
 		}
 	})
 }

@@ -2,13 +2,10 @@ package overlaptest
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // This file has the deploys in which no call of the store fails or stalls.
@@ -16,7 +13,7 @@ import (
 // deploy starts two processes in turn. The old one stores 30 entries of the given size before the new one starts, and twelve
 // more afterward. It also deletes the key "before0". The new process knows of neither, and has not written yet.
 func (w *world) deploy(oldSettings settings, size int) (old, next *process) {
-	w.t.Helper()
+	w.Helper()
 	old = w.start("old", oldSettings)
 	old.load("before", 30, size)
 	next = w.start("new", oldSettings.of(current))
@@ -28,7 +25,7 @@ func (w *world) deploy(oldSettings settings, size int) (old, next *process) {
 // survivor returns the new process of a deploy, after the old one has gone. It has queued an entry and the deletion of the key
 // "before1", and is about to find that the store has changed.
 func (w *world) survivor(s settings, size int) *process {
-	w.t.Helper()
+	w.Helper()
 	old, next := w.deploy(s, size)
 	_ = old.shutdown() // its last, empty write times out if the store is very slow
 	next.queueNew()
@@ -51,10 +48,10 @@ func TestBothStore(t *testing.T) { withEachPredecessor(t, testBothStore) }
 func testBothStore(t *testing.T, s settings) {
 	aimed(t, func(w *world) {
 		old, next := w.deploy(s, 100)
-		for range 150 {
+		for range (workload{short: 20, complete: 150, full: 150}).size() {
 			for _, p := range []*process{old, next} {
 				w.must(p.storeNew(time.Second))
-				time.Sleep(1100 * time.Millisecond) // a write within a second of a List makes none
+				w.RunFor(1100 * time.Millisecond) // a write within a second of a List makes none
 				p.wantShown()
 			}
 		}
@@ -63,7 +60,7 @@ func testBothStore(t *testing.T, s settings) {
 		w.wantIntact(pod())
 		for _, p := range []*process{old, next} {
 			if err := p.falseAlarm(); err != nil || p.node.storeErrors() > 0 {
-				w.t.Errorf("%s: StoreErrors = %d, want 0, and no alarm: %v", p.addr, p.node.storeErrors(), err)
+				w.Errorf("%s: StoreErrors = %d, want 0, and no alarm: %v", p.label, p.node.storeErrors(), err)
 			}
 		}
 	})
@@ -88,21 +85,21 @@ func TestWithdrawnDeploy(t *testing.T) {
 			withdrawn.compact()
 			w.must(withdrawn.shutdown())
 			w.must(old.storeNew(time.Second))
-			time.Sleep(5 * time.Hour)
+			w.RunFor(5 * time.Hour)
 		}
 		old.wantShown()
 		w.wantIntact(pod())
 
 		var writes atomic.Int64
-		old.inject(func(c call, _ *rand.Rand) fault {
-			if c.isWrite() {
+		old.inject(func(c call) fault {
+			if c.IsWrite() {
 				writes.Add(1)
 			}
 			return fault{}
 		})
-		time.Sleep(time.Hour)
+		w.RunFor(time.Hour)
 		if got := writes.Load(); got > 60 {
-			w.t.Errorf("writes in an idle hour = %d, want only those of two checkpoints", got)
+			w.Errorf("writes in an idle hour = %d, want only those of two checkpoints", got)
 		}
 	})
 }
@@ -112,10 +109,14 @@ func TestWithdrawnDeploy(t *testing.T) {
 // hides how many it has made, so the test tries a range of earlier and later writes.
 func TestLastWritesOfPredecessor(t *testing.T) {
 	t.Parallel()
-	step := workload{short: 57, complete: 5, full: 1}.size()
+	step := 7
+	if isExhaustive() {
+		step = 1
+	}
+	rows := newTable(t)
 	for _, later := range []int{1, 3, 12, 40} {
 		for earlier := 0; earlier < 140; earlier += step {
-			t.Run(fmt.Sprintf("%d_earlier_%d_later", earlier, later), func(t *testing.T) {
+			rows.add(fmt.Sprintf("%d_earlier_%d_later", earlier, later), func(t *testing.T) {
 				aimed(t, func(w *world) {
 					old := w.start("old", pod())
 					old.fill("before", 1+earlier, 100)
@@ -131,6 +132,7 @@ func TestLastWritesOfPredecessor(t *testing.T) {
 			})
 		}
 	}
+	rows.run()
 }
 
 // TestIdlePredecessor checks that the Shutdown of a predecessor which has changed no entry does not disturb the survivor.
@@ -140,9 +142,9 @@ func TestIdlePredecessor(t *testing.T) {
 			old := w.start("old", s)
 			old.load("before", 30, 100)
 			next := w.start("new", pod())
-			time.Sleep(5 * time.Second)
+			w.RunFor(5 * time.Second)
 			w.must(old.shutdown())
-			time.Sleep(20 * time.Minute)
+			w.RunFor(20 * time.Minute)
 			w.must(next.storeNew(time.Second))
 			w.must(next.shutdown())
 			w.wantIntact(pod())
@@ -152,27 +154,28 @@ func TestIdlePredecessor(t *testing.T) {
 
 // TestNearlyFull checks that a deploy needs no room for a second copy of the entries.
 func TestNearlyFull(t *testing.T) {
+	rows := newTable(t)
 	for _, tt := range []struct{ entries, percent int }{
 		{entries: 100, percent: 60},
 		{entries: 100, percent: 90},
 		{entries: 600, percent: 90},
 	} {
-		t.Run(fmt.Sprintf("%d_entries_%d_percent", tt.entries, tt.percent), func(t *testing.T) {
+		rows.add(fmt.Sprintf("%d_entries_%d_percent", tt.entries, tt.percent), func(t *testing.T) {
 			aimed(t, func(w *world) {
 				old := w.start("old", pod())
 				old.load("before", tt.entries, 10_000)
-				before := w.db.size()
-				w.db.setFullness(tt.percent)
+				before := w.storedBytes()
+				w.setFullness(tt.percent)
 				next := w.start("new", pod())
 				old.fill("old", 1, 100)
 				w.must(old.shutdown())
 
 				next.wantStoring()
-				time.Sleep(10 * time.Minute)
+				w.RunFor(10 * time.Minute)
 				next.wantStoring()
 				// The node reserves up to a twelfth for its compactions.
-				if got, limit := w.db.size(), before+before/10; got > limit {
-					w.t.Errorf("the size of the store = %d bytes, want at most %d", got, limit)
+				if got, limit := w.storedBytes(), before+before/10; got > limit {
+					w.Errorf("the size of the store = %d bytes, want at most %d", got, limit)
 				}
 				w.must(next.shutdown())
 				w.wantIntact(pod())
@@ -180,31 +183,38 @@ func TestNearlyFull(t *testing.T) {
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestSlowStore checks that the survivor also stores on a store whose calls all take long.
 func TestSlowStore(t *testing.T) {
+	rows := newTable(t)
 	for _, latency := range []time.Duration{200 * time.Millisecond, time.Second, 5 * time.Second} {
-		t.Run(latency.String(), func(t *testing.T) {
+		rows.add(latency.String(), func(t *testing.T) {
 			aimed(t, func(w *world) {
-				w.latency = latency
-				next := w.survivor(pod(), workload{short: 100, complete: 200_000, full: 200_000}.size())
+				w.db.Latency = latency
+				next := w.survivor(pod(), workload{short: 100, complete: 100, full: 200_000}.size())
 				if err := next.waitStored(time.Hour); err != nil {
-					w.t.Errorf("WaitStored = %v, want nil", err)
+					w.Errorf("WaitStored = %v, want nil", err)
 				}
 				w.wantIntact(pod())
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestTwoSuccessors lets two processes find the writes of a third, and compact the store, at almost the same time.
 func TestTwoSuccessors(t *testing.T) {
 	t.Parallel()
 	const window = 24 * time.Millisecond
-	step := window / time.Duration(workload{short: 2, complete: 16, full: 96}.size())
+	step := window / 16
+	if isExhaustive() {
+		step = window / 96
+	}
+	rows := newTable(t)
 	for offset := time.Duration(0); offset < window; offset += step {
-		t.Run(offset.String(), func(t *testing.T) {
+		rows.add(offset.String(), func(t *testing.T) {
 			aimed(t, func(w *world) {
 				old := w.start("old", pod())
 				old.load("before", 30, 4000)
@@ -217,38 +227,36 @@ func TestTwoSuccessors(t *testing.T) {
 				for _, p := range []*process{a, b} {
 					p.queueNew()
 					writers.Go(p.compact)
-					time.Sleep(offset)
+					w.RunFor(offset)
 				}
 				writers.Wait()
-				time.Sleep(maxOutage)
+				w.RunFor(maxOutage)
 				w.must(a.shutdown())
 				w.must(b.shutdown())
 				w.wantIntact(pod())
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestOneOfTwoStops lets two processes with one name run apart for a while, and then reach each other.
 func TestOneOfTwoStops(t *testing.T) {
 	t.Parallel()
-	for _, seed := range seeds(t, workload{short: 5, complete: 40, full: 200}) {
-		inWorld(t, seed, func(w *world) {
-			r := w.random()
-			w.connect(pair)
-			w.net.Partition([]transport.Addr{transport.MakeAddr("mem", "old")}, []transport.Addr{transport.MakeAddr("mem", "new")})
-			old := w.start("old", pod())
-			old.load("before", 5, 100)
-			next := w.start("new", pod())
-			time.Sleep(10*time.Second + upTo(r, 30*time.Second))
-			w.net.Heal()
-			time.Sleep(time.Minute)
-			if old.isRunning() == next.isRunning() {
-				w.t.Errorf("%s: both processes have isRunning = %t, want exactly one to run", replay(seed), old.isRunning())
-			}
-			w.wantIntact(pod())
-		})
-	}
+	inWorlds(t, workload{short: 1, complete: 5, full: 40}.size(), func(w *world) {
+		w.connect(pair)
+		old := w.start("old", pod())
+		old.load("before", 5, 100)
+		w.hosts.Partition(old.index)
+		next := w.start("new", pod())
+		w.RunFor(10*time.Second + upTo(w.Rand(), 30*time.Second))
+		w.hosts.Heal()
+		w.RunFor(time.Minute)
+		if old.isRunning() == next.isRunning() {
+			w.Errorf("both processes have isRunning = %t, want exactly one to run", old.isRunning())
+		}
+		w.wantIntact(pod())
+	})
 }
 
 // TestOtherWakesAtEveryCall lets an idle process make one write at each call of the new process's first write. Then both stop,
@@ -256,17 +264,18 @@ func TestOneOfTwoStops(t *testing.T) {
 func TestOtherWakesAtEveryCall(t *testing.T) {
 	t.Parallel()
 	withEachPredecessor(t, func(t *testing.T, s settings) {
+		rows := newTable(t)
 		for _, size := range []int{100, 40_000} {
 			for _, lead := range []time.Duration{0, 2 * time.Millisecond} {
-				t.Run(fmt.Sprintf("%d_bytes_%v_ahead", size, lead), func(t *testing.T) {
-					atEveryCall(t, 16, func(w *world, tg *target) {
+				rows.add(fmt.Sprintf("%d_bytes_%v_ahead", size, lead), func(t *testing.T) {
+					atEveryCall(t, func(w *world, tg *target) {
 						old, next := w.deploy(s, size)
 						next.queueNew()
 						next.inject(tg.triggers(func() fault {
-							w.tasks.Go(func() { _ = old.storeNew(patience) })
+							go func() { _ = old.storeNew(patience) }()
 							return fault{stall: lead}
 						}))
-						time.Sleep(time.Minute)
+						w.RunFor(time.Minute)
 						next.inject(nil)
 						w.must(old.shutdown())
 						w.must(next.shutdown())
@@ -275,5 +284,6 @@ func TestOtherWakesAtEveryCall(t *testing.T) {
 				})
 			}
 		}
+		rows.run()
 	})
 }

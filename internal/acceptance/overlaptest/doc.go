@@ -1,6 +1,5 @@
 // Package overlaptest tests what happens when two processes use one store, as they do when a deploy starts the new process
-// before it stops the old one. The processes are real nodes in virtual time, on a database that keeps the contract of
-// storage.Store.
+// before it stops the old one. Each process is a real node on a host of gossiptest.Run, with a connection to one gossiptest.Database.
 //
 // # The oracle
 //
@@ -20,13 +19,16 @@
 //
 // # Running the tests
 //
-// By default, go test runs a fixed sample of the seeds and of the calls, and a smaller one with -short. GRAPEVINE_FULL=1 selects
-// the full size. The cases with a process of the latest release are skipped unless .ci/released/overlaps runs the tests.
+// Each table runs one row with -short, and three by default. GRAPEVINE_FULL=1 runs every row, and adds the scenarios that store
+// megabytes. A test that repeats its scenario at each call of the store visits one call, or three at the full size. GOSSIPTEST_BASE chooses
+// other rows, calls and seeds, and GRAPEVINE_EXHAUSTIVE=1 visits every call of every row.
 //
-// GRAPEVINE_OVERLAPS=count,seed runs count random histories, starting at seed. GRAPEVINE_TRACE=1 prints each write to the
-// database and the warnings of the processes, and GRAPEVINE_TRACE=reads adds the reads:
+// The cases with a process of the latest release are skipped unless .ci/released/overlaps runs the tests.
 //
-//	GRAPEVINE_OVERLAPS=1,1234 GRAPEVINE_TRACE=1 go test -v -run=TestOverlaps ./internal/acceptance/overlaptest
+// GOSSIPTEST_RUNS sets the size of the search:
 //
-// A test that visits each call of the store has a subtest for each call, which -run can select.
+//	GOSSIPTEST_RUNS=1000 go test -run='^TestOverlaps$' ./internal/acceptance/overlaptest
+//
+// A failure prints the command that replays it. Add -short or GRAPEVINE_FULL=1 if the failed run had it. A replay logs each call of the store,
+// and the warnings of the processes.
 package overlaptest

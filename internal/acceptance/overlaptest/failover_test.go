@@ -2,7 +2,6 @@ package overlaptest
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,15 +16,15 @@ import (
 func (w *world) failedOver(size int) *process {
 	p := w.start("alone", pod())
 	p.load("before", 30, size)
-	time.Sleep(time.Minute)
-	replica := w.db.snapshot()
+	w.RunFor(time.Minute)
+	replica := w.db.Dump()
 	if size < 1000 {
 		p.overwrite(70, size)
 	} else {
 		p.overwrite(12, 5*size)
 	}
-	time.Sleep(3 * time.Minute)
-	w.db.restore(replica)
+	w.RunFor(3 * time.Minute)
+	w.db.Restore(replica)
 	return p
 }
 
@@ -33,54 +32,58 @@ func (w *world) failedOver(size int) *process {
 // the entries that it has.
 func TestCrashAfterFailover(t *testing.T) {
 	t.Parallel()
+	rows := newTable(t)
 	for _, size := range []int{100, 150_000} {
-		t.Run(fmt.Sprint(size, "_bytes"), func(t *testing.T) {
-			skipLargeIfShort(t, size)
-			atEveryCall(t, 16, func(w *world, tg *target) {
+		rows.add(fmt.Sprint(size, "_bytes"), func(t *testing.T) {
+			skipIfLarge(t, size)
+			atEveryCall(t, func(w *world, tg *target) {
 				p := w.failedOver(size)
 				p.inject(tg.suffers(fault{outcome: crashes}))
 				p.churn(100, true)
-				time.Sleep(3 * time.Minute)
+				w.RunFor(3 * time.Minute)
 				p.crash()
 				w.wantIntact(pod())
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestFailoverToFullReplica fails over to a replica that is out of memory, and so refuses Put but not Delete.
 func TestFailoverToFullReplica(t *testing.T) {
+	rows := newTable(t)
 	for _, runs := range []time.Duration{0, time.Hour} {
-		t.Run(runs.String(), func(t *testing.T) {
+		rows.add(runs.String(), func(t *testing.T) {
 			aimed(t, func(w *world) {
 				p := w.failedOver(100)
-				w.db.setCapacity(1)
+				w.db.SetCapacity(1)
 				p.churn(100, false)
-				time.Sleep(runs)
+				w.RunFor(runs)
 				_ = p.shutdown() // it cannot store
 				w.wantIntact(pod())
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestFailoverAtEveryCall fails over to a lagging replica at each call of a process that writes, compacts and deletes. The process crashes
 // a few calls later. No write may be lost that is older than the lag.
 func TestFailoverAtEveryCall(t *testing.T) {
 	t.Parallel()
+	rows := newTable(t)
 	for _, lag := range []time.Duration{5 * time.Millisecond, 2 * time.Second, 10 * time.Second} {
 		for _, calls := range []int{1, 2, 4, 20} {
-			t.Run(fmt.Sprintf("lag_%v/crash_after_%d_calls", lag, calls), func(t *testing.T) {
-				atEveryCall(t, 16, func(w *world, tg *target) {
+			rows.add(fmt.Sprintf("lag_%v/crash_after_%d_calls", lag, calls), func(t *testing.T) {
+				atEveryCall(t, func(w *world, tg *target) {
 					p := w.start("alone", pod())
 					p.load("before", 30, 100)
-					time.Sleep(time.Minute)
-					w.db.addReplica()
+					w.RunFor(time.Minute)
 					oldest := make(chan time.Time, 1) // when the first write that the replica may lack was made
-					p.inject(func(call, *rand.Rand) fault {
+					p.inject(func(call) fault {
 						switch tg.count() {
 						case 0:
-							w.db.failOver(lag)
+							w.db.FailOver(lag)
 							oldest <- time.Now().Add(-lag)
 						case calls:
 							return fault{outcome: crashes}
@@ -90,7 +93,7 @@ func TestFailoverAtEveryCall(t *testing.T) {
 					for i := 0; i < 40 && p.isRunning(); i++ {
 						p.churn(10_000, true)
 						_ = p.storeNew(patience) // the ledger records which are confirmed
-						time.Sleep(3 * time.Second)
+						w.RunFor(3 * time.Second)
 					}
 					p.crash()
 					select {
@@ -103,6 +106,7 @@ func TestFailoverAtEveryCall(t *testing.T) {
 			})
 		}
 	}
+	rows.run()
 }
 
 // TestDamageIsRepaired checks that a node reports a damaged value at one start, and not at every later one.
@@ -111,14 +115,14 @@ func TestDamageIsRepaired(t *testing.T) {
 		first := w.start("first", pod())
 		first.load("before", 30, 100)
 		w.must(first.shutdown())
-		w.db.truncate(w.db.largestWith(keyPrefix + "before"))
+		w.spoilLargest(keyPrefix+"before", truncate)
 
 		second := w.start("second", pod())
 		second.load("before", 30, 100)
 		if second.node.storeErrors() == 0 {
-			w.t.Error("StoreErrors after the damage = 0, want at least 1")
+			w.Error("StoreErrors after the damage = 0, want at least 1")
 		}
-		time.Sleep(time.Hour)
+		w.RunFor(time.Hour)
 		w.must(second.shutdown())
 		w.wantNoErrorsAtStart(pod())
 		w.wantIntact(pod())
@@ -129,14 +133,14 @@ func TestDamageIsRepaired(t *testing.T) {
 // writes, and be empty after a restart.
 func TestListThatReturnsNothing(t *testing.T) {
 	aimed(t, func(w *world) {
-		_, err := w.tryStart("alone", pod().with(func(c call, _ *rand.Rand) fault {
-			if c.method == "List" {
+		_, err := w.tryStart("alone", pod().with(func(c call) fault {
+			if c.Method == "List" {
 				return fault{outcome: isDenied}
 			}
 			return fault{}
 		}))
 		if err == nil || !strings.Contains(err.Error(), "List") {
-			w.t.Errorf("Start = %v, want an error that names List", err)
+			w.Errorf("Start = %v, want an error that names List", err)
 		}
 	})
 }
@@ -149,16 +153,16 @@ func TestListThatReturnsOnePage(t *testing.T) {
 			first.fill("before", 25, 400)
 			w.must(first.shutdown())
 
-			faulty, err := w.tryStart("faulty", pod().with(func(call, *rand.Rand) fault { return fault{outcome: listsOnePage} }))
+			faulty, err := w.tryStart("faulty", pod().with(func(call) fault { return fault{outcome: listsOnePage} }))
 			if err == nil {
 				_ = faulty.storeNew(patience) // the ledger records whether it is confirmed
 				faulty.compact()
-				time.Sleep(10 * time.Minute)
+				w.RunFor(10 * time.Minute)
 				_ = faulty.shutdown() // it may have noticed the fault
 			}
 			corrected := w.start("corrected", pod())
 			corrected.wantShown()
-			time.Sleep(2 * time.Hour)
+			w.RunFor(2 * time.Hour)
 			w.must(corrected.shutdown())
 			w.wantIntact(pod())
 		})
@@ -168,15 +172,16 @@ func TestListThatReturnsOnePage(t *testing.T) {
 // TestOutageIsNoFullStore ends an outage after each number of calls. The node must not conclude that its store is full. It would then
 // delete replaced segments immediately when Put fails again, which it does just before a failover.
 func TestOutageIsNoFullStore(t *testing.T) {
+	rows := newTable(t)
 	for failures := range int64(24) {
-		t.Run(fmt.Sprint(failures), func(t *testing.T) {
+		rows.add(fmt.Sprint(failures), func(t *testing.T) {
 			aimed(t, func(w *world) {
 				p := w.start("alone", pod())
 				p.load("before", 30, 100)
 				p.compact()
-				time.Sleep(15 * time.Second)
+				w.RunFor(15 * time.Second)
 				var calls atomic.Int64
-				p.inject(func(call, *rand.Rand) fault {
+				p.inject(func(call) fault {
 					if calls.Add(1) <= failures {
 						return fault{outcome: fails}
 					}
@@ -184,19 +189,18 @@ func TestOutageIsNoFullStore(t *testing.T) {
 				})
 				w.must(p.storeNew(maxOutage))
 				p.inject(nil)
-				time.Sleep(2 * time.Minute)
+				w.RunFor(2 * time.Minute)
 
-				w.db.addReplica()
 				p.compact()
 				var puts atomic.Int64
 				var once sync.Once
-				p.inject(func(c call, _ *rand.Rand) fault {
+				p.inject(func(c call) fault {
 					switch {
-					case c.method == "Delete":
-						once.Do(func() { w.db.failOver(10 * time.Second) })
-					case c.method == "Put" && puts.Add(1) <= 3:
+					case c.Method == "Delete":
+						once.Do(func() { w.db.FailOver(10 * time.Second) })
+					case c.Method == "Put" && puts.Add(1) <= 3:
 						return fault{outcome: fails}
-					case c.method == "Put":
+					case c.Method == "Put":
 						return fault{outcome: crashes}
 					}
 					return fault{}
@@ -207,4 +211,5 @@ func TestOutageIsNoFullStore(t *testing.T) {
 			})
 		})
 	}
+	rows.run()
 }

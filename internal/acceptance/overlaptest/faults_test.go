@@ -2,11 +2,8 @@ package overlaptest
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"testing"
 	"time"
-
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // This file has the deploys in which either process suffers a fault, a stall or a stop at each of its calls of the store.
@@ -35,7 +32,7 @@ func mishaps() []mishap {
 
 // at returns an injector that counts all calls, and begins the mishap at the target. The call after the mishap suffers next.
 func (m mishap) at(tg *target, next fault) injector {
-	return func(call, *rand.Rand) fault {
+	return func(call) fault {
 		switch distance := tg.count(); {
 		case distance >= 0 && distance < m.calls:
 			return m.fault
@@ -51,6 +48,7 @@ func (m mishap) at(tg *target, next fault) injector {
 // survivor or its replacement must store again.
 func TestSurvivorFaultAtEveryCall(t *testing.T) {
 	t.Parallel()
+	rows := newTable(t)
 	for _, m := range mishaps() {
 		for _, tt := range []struct {
 			name string
@@ -62,14 +60,14 @@ func TestSurvivorFaultAtEveryCall(t *testing.T) {
 			{name: "large", size: 50_000},
 			{name: "large_then_crashes", size: 50_000, next: fault{outcome: crashes}},
 		} {
-			t.Run(m.name+"/"+tt.name, func(t *testing.T) {
-				skipLargeIfShort(t, tt.size)
-				atEveryCall(t, 6, func(w *world, tg *target) {
+			rows.add(m.name+"/"+tt.name, func(t *testing.T) {
+				skipIfLarge(t, tt.size)
+				atEveryCall(t, func(w *world, tg *target) {
 					next := w.survivor(pod(), tt.size)
 					next.inject(m.at(tg, tt.next))
-					time.Sleep(maxOutage)
+					w.RunFor(maxOutage)
 					next.inject(nil)
-					time.Sleep(70 * time.Second) // a stall may have just begun
+					w.RunFor(70 * time.Second) // a stall may have just begun
 					w.wantIntact(pod())
 
 					if !next.isRunning() {
@@ -83,6 +81,7 @@ func TestSurvivorFaultAtEveryCall(t *testing.T) {
 			})
 		}
 	}
+	rows.run()
 }
 
 // TestSurvivorStopsAtEveryCall stops the survivor at each call after the other process has gone. That call may also hang. The stop
@@ -90,10 +89,11 @@ func TestSurvivorFaultAtEveryCall(t *testing.T) {
 func TestSurvivorStopsAtEveryCall(t *testing.T) {
 	t.Parallel()
 	const maxStop = 10 * time.Second
+	rows := newTable(t)
 	for name, stop := range map[string]func(*process) error{"Shutdown": (*process).shutdown, "Close": (*process).close} {
 		for _, stall := range []time.Duration{0, 20 * time.Millisecond, time.Hour} {
-			t.Run(fmt.Sprintf("%s/stall_%v", name, stall), func(t *testing.T) {
-				atEveryCall(t, 12, func(w *world, tg *target) {
+			rows.add(fmt.Sprintf("%s/stall_%v", name, stall), func(t *testing.T) {
+				atEveryCall(t, func(w *world, tg *target) {
 					next := w.survivor(pod(), workload{short: 100, complete: 100, full: 50_000}.size())
 					next.inject(tg.suffers(fault{stall: stall}))
 					tg.await(maxOutage)
@@ -102,13 +102,14 @@ func TestSurvivorStopsAtEveryCall(t *testing.T) {
 					began := time.Now()
 					_ = stop(next) // the ledger takes nil for a confirmation
 					if got := time.Since(began); got > maxStop {
-						w.t.Errorf("%s took %v, want at most %v", name, got, maxStop)
+						w.Errorf("%s took %v, want at most %v", name, got, maxStop)
 					}
 					w.wantIntact(pod())
 				})
 			})
 		}
 	}
+	rows.run()
 }
 
 // An activity is what the old process of a deploy does with its store while the new one runs.
@@ -131,7 +132,7 @@ func activities() []activity {
 // begin makes the old process begin the activity with the given injector, and starts the new process once the target has been reached.
 // For every second target, the new process has started first instead.
 func (a activity) begin(w *world, s settings, tg *target, inject injector) (old, next *process) {
-	w.t.Helper()
+	w.Helper()
 	old = w.start("old", s)
 	old.load("before", 30, a.size)
 	if tg.number%2 == 0 {
@@ -150,13 +151,13 @@ func (a activity) begin(w *world, s settings, tg *target, inject injector) (old,
 		}
 	}
 	// Ten writes include a merge if one is almost due. Each waits for the last, so that a stall leaves the store quiet.
-	w.tasks.Go(func() {
+	go func() {
 		for range 10 {
 			if old.storeNew(time.Second) != nil {
 				return
 			}
 		}
-	})
+	}()
 	tg.await(5 * time.Second)
 	if next == nil {
 		next = w.start("new", pod())
@@ -172,16 +173,17 @@ func TestOtherStallsAtEveryCall(t *testing.T) {
 	t.Parallel()
 	const stall = 100 * time.Second
 	withEachPredecessor(t, func(t *testing.T, s settings) {
+		rows := newTable(t)
 		for _, a := range activities() {
 			for _, crashAfter := range []time.Duration{300 * time.Millisecond, 10 * time.Minute} {
-				t.Run(fmt.Sprintf("%s/crash_after_%v", a.name, crashAfter), func(t *testing.T) {
-					skipLargeIfShort(t, a.size)
-					atEveryCall(t, a.sample(24), func(w *world, tg *target) {
+				rows.add(fmt.Sprintf("%s/crash_after_%v", a.name, crashAfter), func(t *testing.T) {
+					skipIfLarge(t, a.size)
+					atEveryCall(t, func(w *world, tg *target) {
 						old, next := a.begin(w, s, tg, tg.suffers(fault{stall: stall, isCommitted: true}))
 						old.inject(nil)
 						end := time.Now().Add(stall + crashAfter)
 						w.must(next.storeNew(patience))
-						time.Sleep(time.Until(end))
+						w.RunFor(time.Until(end))
 						old.crash()
 						next.crash()
 						w.wantIntact(pod())
@@ -189,6 +191,7 @@ func TestOtherStallsAtEveryCall(t *testing.T) {
 				})
 			}
 		}
+		rows.run()
 	})
 }
 
@@ -197,14 +200,15 @@ func TestOtherStallsAtEveryCall(t *testing.T) {
 func TestOtherFaultAtEveryCall(t *testing.T) {
 	t.Parallel()
 	withEachPredecessor(t, func(t *testing.T, s settings) {
+		rows := newTable(t)
 		for _, a := range activities()[1:3] { // the merge includes appends, and the large rewrite is slow
 			for _, m := range mishaps() {
-				t.Run(a.name+"/"+m.name, func(t *testing.T) {
-					atEveryCall(t, 6, func(w *world, tg *target) {
+				rows.add(a.name+"/"+m.name, func(t *testing.T) {
+					atEveryCall(t, func(w *world, tg *target) {
 						old, next := a.begin(w, s, tg, m.at(tg, fault{}))
-						time.Sleep(time.Minute)
+						w.RunFor(time.Minute)
 						old.crash()
-						time.Sleep(m.fault.lateBy)
+						w.RunFor(m.fault.lateBy)
 						w.wantIntact(pod())
 
 						next.wantStoring()
@@ -214,6 +218,7 @@ func TestOtherFaultAtEveryCall(t *testing.T) {
 				})
 			}
 		}
+		rows.run()
 	})
 }
 
@@ -221,9 +226,10 @@ func TestOtherFaultAtEveryCall(t *testing.T) {
 func TestOtherStopsAtEveryCall(t *testing.T) {
 	t.Parallel()
 	withEachPredecessor(t, func(t *testing.T, s settings) {
+		rows := newTable(t)
 		for _, a := range activities()[1:3] {
-			t.Run(a.name, func(t *testing.T) {
-				atEveryCall(t, 12, func(w *world, tg *target) {
+			rows.add(a.name, func(t *testing.T) {
+				atEveryCall(t, func(w *world, tg *target) {
 					old, next := a.begin(w, s, tg, tg.suffers(fault{}))
 					old.inject(nil)
 					_ = old.shutdown() // the ledger takes nil for a confirmation
@@ -234,21 +240,6 @@ func TestOtherStopsAtEveryCall(t *testing.T) {
 				})
 			})
 		}
+		rows.run()
 	})
-}
-
-// sample returns how many calls the complete tests visit: the usual number, or fewer if each run is slow.
-func (a activity) sample(usual int) int {
-	if a.size > 100_000 {
-		return 2
-	}
-	return usual
-}
-
-// skipLargeIfShort skips a scenario whose entries have the given size, if they are large and the tests run with -short.
-func skipLargeIfShort(t *testing.T, size int) {
-	t.Helper()
-	if size > 1000 {
-		nodetest.SkipIfShort(t, "stores megabytes")
-	}
 }

@@ -1,10 +1,10 @@
 package overlaptest
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"runtime/debug"
+	"sync"
 	"testing"
 	"time"
 )
@@ -13,6 +13,10 @@ func TestMain(m *testing.M) {
 	// The tests allocate quickly but retain little, so the garbage collector would otherwise take much of their time.
 	if _, isSet := os.LookupEnv("GOGC"); !isSet {
 		debug.SetGCPercent(800)
+	}
+	// Nearly every scenario has one seed, so a second run would double its cost. TestOverlapsAreReproducible makes that check.
+	if _, isSet := os.LookupEnv("GOSSIPTEST_CHECK"); !isSet {
+		os.Setenv("GOSSIPTEST_CHECK", "none")
 	}
 	m.Run()
 }
@@ -27,7 +31,7 @@ type workload struct {
 // size returns the amount for this run of the tests.
 func (w workload) size() int {
 	switch {
-	case os.Getenv("GRAPEVINE_FULL") == "1":
+	case isFull():
 		return w.full
 	case testing.Short():
 		return w.short
@@ -35,26 +39,30 @@ func (w workload) size() int {
 	return w.complete
 }
 
-// seeds returns the random seeds of a search: those that GRAPEVINE_OVERLAPS selects, or else as many as w says.
-func seeds(t *testing.T, w workload) []uint64 {
+// isExhaustive reports whether the tests visit every call of the store, and simulate a whole year.
+func isExhaustive() bool { return os.Getenv("GRAPEVINE_EXHAUSTIVE") == "1" }
+
+// isFull reports whether the tests run every row of their tables, including those with megabytes of entries.
+func isFull() bool { return os.Getenv("GRAPEVINE_FULL") == "1" || isExhaustive() }
+
+// skipUnlessFull skips a scenario that is too slow for the complete tests. The reason says what makes it slow.
+func skipUnlessFull(t *testing.T, reason string) {
 	t.Helper()
-	count, first := w.size(), uint64(1)
-	if text := os.Getenv("GRAPEVINE_OVERLAPS"); text != "" {
-		if _, err := fmt.Sscanf(text, "%d,%d", &count, &first); err != nil || count < 1 {
-			t.Fatalf("GRAPEVINE_OVERLAPS is %q, want a count and a first seed, such as 2000,1", text)
-		}
+	if !isFull() && !isReplay() {
+		t.Skip("needs GRAPEVINE_FULL=1: " + reason)
 	}
-	all := make([]uint64, count)
-	for i := range all {
-		all[i] = first + uint64(i)
-	}
-	return all
 }
 
-// replay returns the variables with which a search repeats one seed, and prints its history.
-func replay(seed uint64) string {
-	return fmt.Sprintf("GRAPEVINE_OVERLAPS=1,%d GRAPEVINE_TRACE=1", seed)
+// skipIfLarge calls skipUnlessFull for a scenario whose entries have the given size, if that is large.
+func skipIfLarge(t *testing.T, size int) {
+	t.Helper()
+	if size > 1000 {
+		skipUnlessFull(t, "stores megabytes")
+	}
 }
+
+// isReplay reports whether the tests repeat one seed.
+var isReplay = sync.OnceValue(func() bool { return os.Getenv("GOSSIPTEST_SEED") != "" })
 
 // pick returns one of the choices at random.
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }

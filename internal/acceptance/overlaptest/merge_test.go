@@ -7,8 +7,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // This file tests how a process merges the entries that another has stored with its own.
@@ -63,8 +61,9 @@ func keyHistories() []keyHistory {
 // expires at its time. The clocks of the processes differ by less than the time between their writes.
 func TestTTLsAndTombstones(t *testing.T) {
 	t.Parallel()
+	rows := newTable(t)
 	for _, skew := range []time.Duration{0, 300 * time.Millisecond, -300 * time.Millisecond} {
-		t.Run(fmt.Sprint("skew_", skew), func(t *testing.T) {
+		rows.add(fmt.Sprint("skew_", skew), func(t *testing.T) {
 			aimed(t, func(w *world) {
 				play := func(p *process, isStored bool, changes func(keyHistory) []change) {
 					for _, h := range keyHistories() {
@@ -73,7 +72,7 @@ func TestTTLsAndTombstones(t *testing.T) {
 							w.must(p.send(c, isStored, patience))
 						}
 					}
-					time.Sleep(time.Second)
+					w.RunFor(time.Second)
 				}
 				s := pod()
 				s.tombstoneTTL = time.Minute
@@ -88,19 +87,21 @@ func TestTTLsAndTombstones(t *testing.T) {
 				w.must(old.shutdown())
 
 				began := time.Now()
-				for _, age := range []time.Duration{maxOutage, longTTL - 10*time.Second, longTTL + 10*time.Second, 40 * time.Minute} {
-					time.Sleep(time.Until(began.Add(age)))
-					wantMerged(w.t, "the survivor", age, next.node.entries())
-					wantMerged(w.t, "a fresh node", age, w.read(s))
+				ages := []time.Duration{maxOutage, longTTL - 10*time.Second, longTTL + 10*time.Second, 40 * time.Minute}
+				for _, age := range ages[:workload{short: 1, complete: 3, full: 4}.size()] {
+					w.RunFor(time.Until(began.Add(age)))
+					w.wantMerged("the survivor", age, next.node.entries())
+					w.wantMerged("a fresh node", age, w.read(s))
 				}
 			})
 		})
 	}
+	rows.run()
 }
 
 // wantMerged compares the entries of a node with the results of keyHistories, at the given time after the deploy.
-func wantMerged(t *testing.T, who string, age time.Duration, got entries) {
-	t.Helper()
+func (w *world) wantMerged(who string, age time.Duration, got entries) {
+	w.Helper()
 	want := make(entries)
 	for _, h := range keyHistories() {
 		if h.want != "" && (!h.expires || age < longTTL) {
@@ -109,14 +110,14 @@ func wantMerged(t *testing.T, who string, age time.Duration, got entries) {
 	}
 	maps.DeleteFunc(got, func(key, _ string) bool { return strings.HasPrefix(key, "filler") })
 	if !maps.Equal(got, want) {
-		t.Errorf("after %v, the entries of %s = %v, want %v", age, who, got, want)
+		w.Errorf("after %v, the entries of %s = %v, want %v", age, who, got, want)
 	}
 }
 
 // TestCollectedTombstone lets the survivor delete a key while the old process keeps writing, for longer than either retains a
 // tombstone. No deleted key may come back.
 func TestCollectedTombstone(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates thousands of checkpoints")
+	skipUnlessFull(t, "simulates thousands of checkpoints")
 	t.Parallel()
 	aimed(t, func(w *world) {
 		s := pod()
@@ -125,11 +126,11 @@ func TestCollectedTombstone(t *testing.T) {
 		next.queue(change{key: "before1"})
 		for range 1500 {
 			old.churn(10, false)
-			time.Sleep(5 * time.Second)
+			w.RunFor(5 * time.Second)
 		}
 		w.must(old.shutdown())
 		if err := next.waitStored(maxOutage); err != nil {
-			w.t.Errorf("WaitStored = %v, want nil", err)
+			w.Errorf("WaitStored = %v, want nil", err)
 		}
 		next.wantShown()
 		w.wantIntact(s)
@@ -150,7 +151,7 @@ func TestUnionAboveLimit(t *testing.T) {
 			next.queueNew()
 		}
 		if err := next.waitStored(maxOutage); err != nil {
-			w.t.Errorf("WaitStored = %v, want nil", err)
+			w.Errorf("WaitStored = %v, want nil", err)
 		}
 		w.wantIntact(pod())
 	})
@@ -158,7 +159,7 @@ func TestUnionAboveLimit(t *testing.T) {
 
 // TestIdleSurvivorLearnsOfDeletion leaves a process idle for longer than the other retains the tombstone of a key that both have loaded.
 func TestIdleSurvivorLearnsOfDeletion(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates thousands of checkpoints")
+	skipUnlessFull(t, "simulates thousands of checkpoints")
 	t.Parallel()
 	aimed(t, func(w *world) {
 		s := pod()
@@ -166,7 +167,7 @@ func TestIdleSurvivorLearnsOfDeletion(t *testing.T) {
 		busy, idle := w.deploy(s, 100)
 		for range 300 {
 			busy.churn(3000, false)
-			time.Sleep(5 * time.Second)
+			w.RunFor(5 * time.Second)
 		}
 		w.must(busy.shutdown())
 		idle.wantStoring()
@@ -177,10 +178,11 @@ func TestIdleSurvivorLearnsOfDeletion(t *testing.T) {
 
 // TestEvictedTombstones lets the survivor delete a key, and then so many others that it evicts the tombstone.
 func TestEvictedTombstones(t *testing.T) {
-	nodetest.SkipIfShort(t, "makes tens of thousands of writes")
+	skipUnlessFull(t, "makes tens of thousands of writes")
 	t.Parallel()
+	rows := newTable(t)
 	for _, deletions := range []int{5_000, 40_000} {
-		t.Run(fmt.Sprint(deletions, "_deletions"), func(t *testing.T) {
+		rows.add(fmt.Sprint(deletions, "_deletions"), func(t *testing.T) {
 			aimed(t, func(w *world) {
 				s := pod()
 				s.maxTombstones = 1000
@@ -196,12 +198,14 @@ func TestEvictedTombstones(t *testing.T) {
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestOtherSettings lets the old process confirm writes after the new one has started. The new one has other settings, with which it
 // cannot hold or would not persist those entries, and then compacts the store.
 func TestOtherSettings(t *testing.T) {
 	t.Parallel()
+	rows := newTable(t)
 	for _, tt := range []struct {
 		name    string
 		change  func(old, next *settings)
@@ -217,8 +221,8 @@ func TestOtherSettings(t *testing.T) {
 		{name: "many_entries", change: func(_, _ *settings) {}, entries: 100_000},
 	} {
 		for ending, end := range endings() {
-			t.Run(tt.name+"/"+ending, func(t *testing.T) {
-				skipLargeIfShort(t, tt.entries)
+			rows.add(tt.name+"/"+ending, func(t *testing.T) {
+				skipIfLarge(t, tt.entries)
 				aimed(t, func(w *world) {
 					oldSettings, nextSettings := pod(), pod()
 					tt.change(&oldSettings, &nextSettings)
@@ -237,7 +241,7 @@ func TestOtherSettings(t *testing.T) {
 						w.must(old.erase(fmt.Sprint("gone", i)))
 					}
 					w.must(old.shutdown())
-					time.Sleep(2 * time.Second)
+					w.RunFor(2 * time.Second)
 
 					if tt.entries == 100_000 { // the compactions begin while the merge is still queued
 						next.overwrite(40, 1_000_000)
@@ -246,12 +250,13 @@ func TestOtherSettings(t *testing.T) {
 					end(next)
 					w.wantIntact(pod())
 					if got := w.read(pod())[brief.key]; got != "" && got != brief.value {
-						w.t.Errorf("the entry that has expired = %q, want none", got)
+						w.Errorf("the entry that has expired = %q, want none", got)
 					}
 				})
 			})
 		}
 	}
+	rows.run()
 }
 
 // farFuture is a version that only a repair can replace. It is less than a day after the start of a bubble, so nodes accept it.
@@ -263,7 +268,7 @@ func TestOldProcessUndoesNoDeletion(t *testing.T) {
 		aimed(t, func(w *world) {
 			old := w.start("old", pod())
 			w.must(old.commit(change{key: "x", value: "mistaken", version: version}, patience))
-			time.Sleep(time.Hour)
+			w.RunFor(time.Hour)
 			next := w.start("new", pod())
 			w.must(next.erase("x"))
 			old.overwrite(100, 100)
@@ -280,7 +285,7 @@ func TestRepairAfterOverlap(t *testing.T) {
 	aimed(t, func(w *world) {
 		old := w.start("old", pod())
 		w.must(old.commit(change{key: "x", value: "mistaken", version: farFuture}, patience))
-		time.Sleep(time.Hour)
+		w.RunFor(time.Hour)
 		next := w.start("new", pod())
 		repair := func() {
 			w.must(next.commit(change{key: "x", value: "good", version: time.Now(), isRepair: true}, patience))
@@ -293,7 +298,7 @@ func TestRepairAfterOverlap(t *testing.T) {
 		repair()
 		w.wantIntact(pod())
 		next.compact()
-		time.Sleep(time.Hour)
+		w.RunFor(time.Hour)
 		next.wantShown()
 		w.wantIntact(pod())
 	})
@@ -302,25 +307,25 @@ func TestRepairAfterOverlap(t *testing.T) {
 // TestWriteCostAfterNarrowerPersist links the two processes, of which the new one persists fewer keys. It keeps the other entries in the
 // store, but must not rewrite them with each small write.
 func TestWriteCostAfterNarrowerPersist(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates hours")
+	skipUnlessFull(t, "simulates hours")
 	aimed(t, func(w *world) {
 		w.connect(pair)
 		old := w.start("old", settings{cluster: "prod"})
 		old.overwrite(1, 10)
-		time.Sleep(time.Minute)
+		w.RunFor(time.Minute)
 		next := w.start("new", settings{cluster: "prod", persists: hotKey})
-		time.Sleep(3 * time.Second)
+		w.RunFor(3 * time.Second)
 		old.load("former", 1000, 1000)
-		time.Sleep(time.Second)
+		w.RunFor(time.Second)
 		next.wantShown()
 		w.must(old.shutdown())
-		time.Sleep(2 * time.Hour)
+		w.RunFor(2 * time.Hour)
 
 		const writes, limit = 100, 50_000
-		w.db.takeUsage()
+		before := w.db.Stats().BytesWritten
 		next.overwrite(writes, 10)
-		if got := w.db.takeUsage().written / writes; got > limit {
-			w.t.Errorf("a write of 10 bytes stores %d bytes, want at most %d", got, limit)
+		if got := (w.db.Stats().BytesWritten - before) / writes; got > limit {
+			w.Errorf("a write of 10 bytes stores %d bytes, want at most %d", got, limit)
 		}
 	})
 }

@@ -1,20 +1,20 @@
 package overlaptest
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"hash/fnv"
 	"log/slog"
-	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"github.com/grapevine-go/grapevine/clock"
-	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	simfault "github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // settings describe a process. A zero duration or limit selects the node's default.
@@ -25,7 +25,7 @@ type settings struct {
 	keepsID bool
 
 	skew          time.Duration // how far the wall clock is ahead
-	ping          time.Duration // Timers.Ping and Timers.Resolve; see world.launch for the default
+	ping          time.Duration // Timers.Ping and Timers.Resolve; see process.config for the default
 	tombstoneTTL  time.Duration // also decides the interval between checkpoints
 	maxInfos      int
 	maxTombstones int
@@ -51,16 +51,15 @@ func (s settings) with(i injector) settings {
 	return s
 }
 
-// A process is one run of a node. Its methods are safe for concurrent use.
+// A process is one run of a node, and the application of one host. Its methods are safe for concurrent use.
 type process struct {
 	world    *world
-	addr     string
-	seed     uint64
-	net      *memnet.Network
-	endpoint transport.Addr
-
-	life context.Context // is done once the process can neither reach the database nor another node
-	die  context.CancelFunc
+	label    string // names the process in messages, and begins its keys
+	settings settings
+	db       *gossiptest.Database // nil if the node has no store
+	topology topology
+	index    int              // of its host
+	host     *gossiptest.Host // is set with world.mu held, before launch returns
 
 	started  chan struct{} // closed when Start has returned, after which node and startErr may be read
 	node     node          // nil if Start has failed
@@ -68,6 +67,8 @@ type process struct {
 
 	ended    chan struct{} // closed when the node has stopped, after which closeErr may be read
 	closeErr error
+
+	isDead atomic.Bool // whether the host has crashed
 
 	mu          sync.Mutex // guards the following fields
 	injector    injector
@@ -78,91 +79,99 @@ type process struct {
 	queued      []change  // the writes that the next successful WaitStored or stop confirms
 }
 
-// launch starts a process in the background. The address must be new in the world.
-func (w *world) launch(addr string, s settings) *process {
+// launch starts a process on the world's database in the background.
+func (w *world) launch(label string, s settings) *process {
+	p := w.add(label, s, w.db, w.topology)
+	w.processes = append(w.processes, p)
+	return p
+}
+
+// add starts a process on a new host in the background.
+func (w *world) add(label string, s settings, db *gossiptest.Database, top topology) *process {
 	p := &process{
 		world:    w,
-		addr:     addr,
-		seed:     w.seed<<8 + uint64(len(w.processes)) + 1,
-		net:      w.net,
+		label:    label,
+		settings: s,
+		db:       db,
+		topology: top,
+		index:    w.hosts.Len(),
 		started:  make(chan struct{}),
 		ended:    make(chan struct{}),
 		injector: s.injector,
 	}
-	p.life, p.die = context.WithCancel(context.Background())
-	w.processes = append(w.processes, p)
+	w.mu.Lock()
+	w.all = append(w.all, p)
+	w.mu.Unlock()
+	w.tracef("%s: starts on n%d (%v)", label, p.index, s.release)
+	w.hosts.Add()
+	return p
+}
 
-	cfg := nodeConfig{settings: s, seed: p.seed, store: connection{p}, clock: p.clock(s.skew), logger: p.logger()}
-	if w.net != nil {
-		cfg.resolvers = []resolver.Resolver{w.net.Resolver()}
-	} else {
-		p.net = memnet.New(nil, nil)
-		if cfg.ping == 0 {
-			cfg.ping = time.Minute // saves CPU time in a node that has nobody to ping
-		}
-	}
-	cfg.transport = p.net.Listen(addr)
-	p.endpoint = cfg.transport.Addr()
-
-	w.tracef("%s: starts (%v), with a skew of %v", addr, s.release, s.skew)
-	w.tasks.Go(func() { p.run(cfg) })
+// boot returns the application of a new host.
+func (w *world) boot(h *gossiptest.Host) *process {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p := w.all[h.Index()]
+	p.host = h
 	return p
 }
 
 // tryStart starts a process, and returns the error of Start.
-func (w *world) tryStart(addr string, s settings) (*process, error) {
-	p := w.launch(addr, s)
+func (w *world) tryStart(label string, s settings) (*process, error) {
+	p := w.launch(label, s)
 	<-p.started
 	return p, p.startErr
 }
 
 // start starts a process, and ends the test if that fails. It lets the first writes of the node finish.
-func (w *world) start(addr string, s settings) *process {
-	w.t.Helper()
-	p, err := w.tryStart(addr, s)
+func (w *world) start(label string, s settings) *process {
+	w.Helper()
+	p, err := w.tryStart(label, s)
 	w.must(err)
-	time.Sleep(100 * time.Millisecond)
+	w.RunFor(100 * time.Millisecond)
 	return p
 }
 
-// run is the main function of the process.
-func (p *process) run(cfg nodeConfig) {
+// Run implements gossiptest.App. The host stays up if its node stops, or fails to start.
+func (p *process) Run(ctx context.Context) error {
+	defer func() { <-ctx.Done() }()
 	defer close(p.ended)
-	ctx, cancel := context.WithTimeout(p.life, time.Hour)
+	if skew := p.settings.skew; skew != 0 {
+		p.suffer(simfault.Fault{Kind: simfault.Clock, For: 1000 * 24 * time.Hour, Amount: skew.Seconds()})
+		p.world.RunFor(0) // lets the fault begin
+	}
+	starting, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
-	p.node, p.startErr = cfg.release.starter()(ctx, cfg)
-	p.world.tracef("%s: Start = %v", p.addr, p.startErr)
+	p.node, p.startErr = p.settings.release.starter()(starting, p.config())
+	p.world.tracef("%s: Start = %v", p.label, p.startErr)
 	close(p.started)
 	if p.startErr != nil {
-		return
+		return nil
 	}
 	select {
 	case <-p.node.Done():
-	case <-p.life.Done():
+	case <-ctx.Done():
 	}
 	p.closeErr = p.node.Close()
-	p.world.tracef("%s: Close = %v", p.addr, p.closeErr)
+	p.world.tracef("%s: Close = %v", p.label, p.closeErr)
+	return nil
 }
 
-// randomFor returns random numbers that depend only on the process, the time and the purpose. A source that the goroutines
-// of a node shared would give them its numbers in the order in which they happen to be scheduled.
-func (p *process) randomFor(purpose string) *rand.Rand {
-	h := fnv.New64a()
-	h.Write([]byte(purpose))
-	return rand.New(rand.NewPCG(h.Sum64()^p.seed, uint64(time.Now().UnixNano())))
-}
-
-// clock returns the clock of the node. Its timers wait for a pause to end. They also fire up to a microsecond late, because
-// the scheduler would decide the order of two timers that are due at the same instant.
-func (p *process) clock(skew time.Duration) clock.Clock {
-	now := func() time.Time { return time.Now().Add(skew) }
-	return clock.From(now, func(d time.Duration, f func()) *time.Timer {
-		return time.AfterFunc(d, func() {
-			time.Sleep(upTo(p.randomFor("timer"), time.Microsecond))
-			p.awaitResume()
-			f()
-		})
-	})
+// config returns the configuration of the node. It names each plugin of the host, because grapevine.Config.Host can take only
+// the types of the working tree.
+func (p *process) config() nodeConfig {
+	h := p.host
+	cfg := nodeConfig{settings: p.settings, seed: h.Config().Seed, transport: h.Transport(), clock: h.Clock(), logger: p.logger()}
+	if p.db != nil {
+		cfg.store = p.db.Connect(h, p.judge)
+	}
+	if p.topology != apart {
+		cfg.resolvers = []resolver.Resolver{resolver.Func(p.world.resolve)}
+		return cfg
+	}
+	cfg.transport = &gossipfake.Transport{Base: cfg.transport, DialFunc: new(gossipfake.Transport).Dial} // it must not reach its stored peers
+	cfg.ping = cmp.Or(cfg.ping, time.Minute)                                                             // saves CPU time in a node that has nobody to ping
+	return cfg
 }
 
 // logger returns a logger that records the node's warnings and errors in p.log, and in the trace.
@@ -175,7 +184,7 @@ type logWriter struct{ p *process }
 
 func (l logWriter) Write(b []byte) (int, error) {
 	_, line, _ := strings.Cut(strings.TrimSpace(string(b)), " ") // removes the time
-	l.p.world.tracef("%s: %.400s", l.p.addr, line)
+	l.p.world.tracef("%s: %.400s", l.p.label, line)
 	l.p.mu.Lock()
 	defer l.p.mu.Unlock()
 	l.p.log = append(l.p.log, line)
@@ -224,37 +233,43 @@ func (p *process) untroubledFor(began time.Time) time.Duration {
 	return min(time.Since(began), time.Since(p.troubledAt))
 }
 
-// pause holds back the node's timers and its calls of the store for d. It does not affect the node's links.
+// suffer makes f begin now on the host of the process.
+func (p *process) suffer(f simfault.Fault) {
+	f.At, f.Nodes = p.world.Now(), []int{p.index}
+	p.world.Faults(f)
+}
+
+// pause freezes the process for d.
 func (p *process) pause(d time.Duration) {
-	p.world.tracef("%s: pauses for %v", p.addr, d)
+	p.suffer(simfault.Fault{Kind: simfault.Pause, For: d})
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.pausedUntil = time.Now().Add(d)
 }
 
-// awaitResume waits until the process is not paused, or is dead.
+// awaitResume waits until the process is not paused.
 func (p *process) awaitResume() {
 	p.mu.Lock()
 	remaining := time.Until(p.pausedUntil)
 	p.mu.Unlock()
-	if remaining > 0 {
-		sleep(p.life, remaining+upTo(p.randomFor("resume"), time.Millisecond))
+	if remaining > 0 && !p.isDead.Load() {
+		p.world.RunFor(remaining)
 	}
 }
 
-func (p *process) isDead() bool { return p.life.Err() != nil }
+// hasEnded reports whether the node has crashed, stopped or failed to start.
+func (p *process) hasEnded() bool { return p.isDead.Load() || nodetest.IsClosed(p.ended) }
 
 // isRunning reports whether the node has started, and has neither stopped nor crashed.
 func (p *process) isRunning() bool {
-	return nodetest.IsClosed(p.started) && p.startErr == nil && !p.isDead() && !nodetest.IsClosed(p.node.Done())
+	return !p.isDead.Load() && nodetest.IsClosed(p.started) && p.startErr == nil && !nodetest.IsClosed(p.node.Done())
 }
 
-// crash cuts the process off from the database and the network immediately. Its node then stops in the background.
+// crash crashes the host of the process for good.
 func (p *process) crash() {
-	if !p.isDead() {
-		p.world.tracef("%s: is gone", p.addr)
-		p.net.Crash(p.endpoint)
-		p.die()
+	if !p.isDead.Swap(true) {
+		p.world.tracef("%s: is gone", p.label)
+		p.world.hosts.Crash(p.index)
 	}
 }
 
@@ -276,7 +291,7 @@ func (p *process) stop(f func() error) error {
 	if !p.isRunning() {
 		return errors.New("the node is not running")
 	}
-	p.world.tracef("%s: stops", p.addr)
+	p.world.tracef("%s: stops", p.label)
 	return p.confirmQueued(f)
 }
 
@@ -287,7 +302,7 @@ func within(d time.Duration, f func(context.Context) error) error {
 	return f(ctx)
 }
 
-// sleep waits for d, and reports false if ctx is done first.
+// sleep waits for d, and reports false if ctx is done first. Unlike Sim.RunFor, it needs a random d to be reproducible.
 func sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()

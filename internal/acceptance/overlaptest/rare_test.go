@@ -2,7 +2,6 @@ package overlaptest
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,17 +13,17 @@ import (
 // The old process crashes when the write has arrived, so nobody is left to repair the store.
 func TestCompactionDuringLongStall(t *testing.T) {
 	const stall = 5 * time.Minute
-	atEveryCall(t, 100, func(w *world, tg *target) {
+	atEveryCall(t, func(w *world, tg *target) {
 		old := w.start("old", pod())
 		old.load("before", 60, 2000)
 		next := w.start("new", pod())
 		old.fill("old", 10, 100)
 		stalled := tg.suffers(fault{stall: stall, isCommitted: true})
-		old.inject(func(c call, r *rand.Rand) fault {
-			if !c.isWrite() {
+		old.inject(func(c call) fault {
+			if !c.IsWrite() {
 				return fault{}
 			}
-			return stalled(c, r)
+			return stalled(c)
 		})
 		for i := 0; i < 20 && int(tg.calls.Load()) <= tg.number; i++ {
 			_ = old.storeNew(time.Second)
@@ -37,9 +36,9 @@ func TestCompactionDuringLongStall(t *testing.T) {
 		next.wantStoring()
 		next.compact()
 		next.compact()
-		time.Sleep(130 * time.Second) // the process deletes what it has replaced
+		w.RunFor(130 * time.Second) // the process deletes what it has replaced
 		w.must(next.shutdown())
-		time.Sleep(time.Until(arrival))
+		w.RunFor(time.Until(arrival))
 		old.crash()
 		w.wantIntact(pod())
 	})
@@ -48,7 +47,7 @@ func TestCompactionDuringLongStall(t *testing.T) {
 // TestDenialBeforeLastWrite lets the store deny its keys from each call of a start on. A start that fails still makes a last write,
 // which must not replace the entries if the store answers again by then.
 func TestDenialBeforeLastWrite(t *testing.T) {
-	atEveryCall(t, 4, func(w *world, tg *target) {
+	atEveryCall(t, func(w *world, tg *target) {
 		first := w.start("first", pod())
 		first.load("before", 20, 2000)
 		w.must(first.shutdown())
@@ -58,9 +57,9 @@ func TestDenialBeforeLastWrite(t *testing.T) {
 		if tg.number >= int(tg.calls.Load()) {
 			return
 		}
-		for length := range (workload{short: 1, complete: 40, full: 40}).size() {
+		for length := range (workload{short: 1, complete: 10, full: 40}).size() {
 			var calls atomic.Int64
-			p, err := w.tryStart("denied", pod().with(func(call, *rand.Rand) fault {
+			p, err := w.tryStart("denied", pod().with(func(call) fault {
 				if distance := int(calls.Add(1)) - 1 - tg.number; distance >= 0 && distance <= length {
 					return fault{outcome: isDenied}
 				}
@@ -77,18 +76,18 @@ func TestDenialBeforeLastWrite(t *testing.T) {
 // TestLeftoversRaiseNoAlarm crashes a process during a large rewrite. The next one cannot delete the leftovers at first.
 func TestLeftoversRaiseNoAlarm(t *testing.T) {
 	const size = 600_000
-	skipLargeIfShort(t, size)
+	skipIfLarge(t, size)
 	aimed(t, func(w *world) {
 		first := w.start("first", pod())
 		first.load("before", 30, size)
 		first.load("before", 30, size)
-		first.inject(faultAtNth(20, call.isWrite, fault{outcome: crashes}))
+		first.inject(faultAtNth(20, call.IsWrite, fault{outcome: crashes}))
 		_ = first.storeNew(patience) // it crashes
 		first.crash()
 
 		var deletes atomic.Int64
-		second := w.start("second", pod().with(func(c call, _ *rand.Rand) fault {
-			if c.method == "Delete" && deletes.Add(1) <= 2 {
+		second := w.start("second", pod().with(func(c call) fault {
+			if c.Method == "Delete" && deletes.Add(1) <= 2 {
 				return fault{outcome: fails}
 			}
 			return fault{}
@@ -96,7 +95,7 @@ func TestLeftoversRaiseNoAlarm(t *testing.T) {
 		second.fill("after", 4, 100)
 		w.must(second.shutdown())
 		if err := second.falseAlarm(); err != nil {
-			w.t.Error(err)
+			w.Error(err)
 		}
 		w.wantIntact(pod())
 	})
@@ -105,56 +104,58 @@ func TestLeftoversRaiseNoAlarm(t *testing.T) {
 // TestDenialAfterDeploy lets the store deny its keys from each call of the survivor on, and then crashes the survivor at
 // its next Put. A survivor that took the store for empty must not have deleted anything by then.
 func TestDenialAfterDeploy(t *testing.T) {
+	rows := newTable(t)
 	for _, length := range []int{4, 7, 9} {
-		t.Run(fmt.Sprint(length, "_calls"), func(t *testing.T) {
-			atEveryCall(t, 100, func(w *world, tg *target) {
+		rows.add(fmt.Sprint(length, "_calls"), func(t *testing.T) {
+			atEveryCall(t, func(w *world, tg *target) {
 				old := w.start("old", pod())
 				old.load("before", 30, 100)
 				old.compact()
 				next := w.start("new", pod())
 				old.fill("old", 12, 100)
 				w.must(old.shutdown())
-				next.pause(2 * time.Minute)
-				next.inject(func(c call, _ *rand.Rand) fault {
+				next.inject(func(c call) fault {
 					switch distance := tg.count(); {
 					case distance >= 0 && distance < length:
 						return fault{outcome: isDenied}
-					case c.method == "Put":
+					case c.Method == "Put":
 						return fault{outcome: crashes}
 					}
 					return fault{}
 				})
 				next.queueNew()
-				time.Sleep(5 * time.Minute)
+				next.pause(2 * time.Minute)
+				w.RunFor(5 * time.Minute)
 				w.wantIntact(pod())
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestStartDuringLargeRewrite stalls each write of a rewrite of many segments. Meanwhile, the new process starts, writes, and has the time
 // to delete what it takes for garbage. The old process crashes when its write has arrived, so the store must be whole without a repair.
 func TestStartDuringLargeRewrite(t *testing.T) {
 	const count, size, stall = 8, 600_000, 3 * time.Minute
-	skipLargeIfShort(t, size)
-	atEveryCall(t, 4, func(w *world, tg *target) {
+	skipIfLarge(t, size)
+	atEveryCall(t, func(w *world, tg *target) {
 		old := w.start("old", pod())
 		old.load("before", count, size)
 		stalled := tg.suffers(fault{stall: stall, isCommitted: true, outcome: crashesAfterEffect})
-		old.inject(func(c call, r *rand.Rand) fault {
-			if !c.isWrite() {
+		old.inject(func(c call) fault {
+			if !c.IsWrite() {
 				return fault{}
 			}
-			return stalled(c, r)
+			return stalled(c)
 		})
 		for i := 0; i < count+4 && int(tg.calls.Load()) <= tg.number; i++ {
 			_ = old.send(change{key: hotKey, value: valueOf(old.newKey(), size)}, true, time.Second)
 		}
 		next := w.start("new", pod())
 		next.wantStoring()
-		time.Sleep(stall - time.Second)
+		w.RunFor(stall - time.Second)
 		next.crash()
-		time.Sleep(2 * time.Second)
+		w.RunFor(2 * time.Second)
 		old.crash()
 		w.wantIntact(pod())
 	})
@@ -162,16 +163,16 @@ func TestStartDuringLargeRewrite(t *testing.T) {
 
 // TestEmptiedDuringInspection empties the store at each call of a process that has not written yet.
 func TestEmptiedDuringInspection(t *testing.T) {
-	atEveryCall(t, 100, func(w *world, tg *target) {
+	atEveryCall(t, func(w *world, tg *target) {
 		first := w.start("first", pod())
 		first.fill("before", 5, 100)
 		w.must(first.shutdown())
 		second := w.start("second", pod())
 		second.inject(tg.triggers(func() fault {
-			w.db.restore(nil)
+			w.db.Restore(nil)
 			return fault{}
 		}))
-		time.Sleep(20 * time.Second)
+		w.RunFor(20 * time.Second)
 		second.inject(nil)
 		second.wantStoring()
 		w.wantIntact(pod())
@@ -180,20 +181,20 @@ func TestEmptiedDuringInspection(t *testing.T) {
 
 // TestLateFirstWriteRaisesNoAlarm lets the first entry of an earlier process land late, and stalls each call of the next write.
 func TestLateFirstWriteRaisesNoAlarm(t *testing.T) {
-	atEveryCall(t, 100, func(w *world, tg *target) {
-		hasEntry := func(c call) bool { return c.carries("first/1") }
+	atEveryCall(t, func(w *world, tg *target) {
+		hasEntry := carrying("first/1")
 		first := w.start("first", pod().with(faultAtNth(1, hasEntry, fault{outcome: landsLate, lateBy: 2 * time.Second})))
 		_ = first.storeNew(300 * time.Millisecond)
 		first.crash()
 		second := w.start("second", pod())
-		time.Sleep(3 * time.Second)
+		w.RunFor(3 * time.Second)
 		second.inject(tg.suffers(fault{stall: 11 * time.Second}))
 		second.wantStoring()
 		second.inject(nil)
-		time.Sleep(time.Minute) // the stall may have just begun
+		w.RunFor(time.Minute) // the stall may have just begun
 		w.must(second.shutdown())
 		if err := second.falseAlarm(); err != nil {
-			w.t.Error(err)
+			w.Error(err)
 		}
 	})
 }

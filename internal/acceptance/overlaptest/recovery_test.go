@@ -1,7 +1,6 @@
 package overlaptest
 
 import (
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,31 +15,32 @@ func TestOverlappingRepairsEnd(t *testing.T) {
 		first := w.start("first", pod())
 		first.load("before", 24, 150_000)
 		second := w.start("second", pod())
-		time.Sleep(time.Minute)
-		w.db.addReplica()
+		w.RunFor(time.Minute)
 		first.churn(100, true)
-		w.db.failOver(time.Second)
+		w.db.FailOver(time.Second)
 
 		var steps atomic.Int64
 		var writers sync.WaitGroup
 		end := time.Now().Add(2 * time.Minute)
 		for i, p := range []*process{first, second} {
-			p.inject(func(c call, _ *rand.Rand) fault {
-				if len(c.value) < 500_000 || !strings.HasPrefix(c.key, "gossip.log.") {
+			p.inject(func(c call) fault {
+				if len(c.Value) < 500_000 || !strings.HasPrefix(c.Key, "gossip.log.") {
 					return fault{}
 				}
 				steps.Add(1)
 				return fault{stall: 2 * time.Second}
 			})
 			writers.Go(func() {
-				for time.Sleep(time.Duration(i) * 4 * time.Second); time.Now().Before(end); time.Sleep(time.Second) {
+				w.RunFor(time.Duration(i) * 4 * time.Second)
+				for time.Now().Before(end) {
 					_ = p.storeNew(patience) // the ledger records which are confirmed
+					w.RunFor(time.Second)
 				}
 			})
 		}
 		writers.Wait()
 		if got := steps.Load(); got > 20 {
-			w.t.Errorf("the processes have stored %d large segments, want at most 20, which make five rewrites", got)
+			w.Errorf("the processes have stored %d large segments, want at most 20, which make five rewrites", got)
 		}
 		w.wantIntact(pod())
 	})

@@ -2,7 +2,6 @@ package overlaptest
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,7 +13,7 @@ import (
 // grew much before its next compaction, it would have no room for that compaction.
 func TestCompactionResumesAfterDeploy(t *testing.T) {
 	aimed(t, func(w *world) {
-		w.db.setCapacity(8 << 20)
+		w.db.SetCapacity(8 << 20)
 		old := w.start("old", pod())
 		old.load("key", 10, 100_000)
 		next := w.start("new", pod())
@@ -23,7 +22,7 @@ func TestCompactionResumesAfterDeploy(t *testing.T) {
 		next.wantStoring()
 		for range 20 {
 			next.load("key", 10, 100_000)
-			time.Sleep(5 * time.Second)
+			w.RunFor(5 * time.Second)
 		}
 		w.wantIntact(pod())
 	})
@@ -36,9 +35,9 @@ func TestFailedCompactionLeavesRoom(t *testing.T) {
 		for _, count := range []int{40, 40, 3} { // a compaction is then due
 			p.load("key", count, 100_000)
 		}
-		w.db.setCapacity(w.db.size() + 2_050_000)
+		w.db.SetCapacity(w.storedBytes() + 2_050_000)
 		if err := p.commit(change{key: "new", value: valueOf("new", 100_000)}, patience); err != nil {
-			w.t.Errorf("Put of 100 kB with 2 MB free = %v, want nil", err)
+			w.Errorf("Put of 100 kB with 2 MB free = %v, want nil", err)
 		}
 	})
 }
@@ -46,22 +45,23 @@ func TestFailedCompactionLeavesRoom(t *testing.T) {
 // TestLossWithoutRoomForRewrite loses or damages the largest value, in a store that has room for little more than those. A store
 // of over 12 MiB takes no new write without 1 MiB for compactions, but must get the lost entries back even then.
 func TestLossWithoutRoomForRewrite(t *testing.T) {
-	for name, spoil := range map[string]func(*database, string){
-		"missing": func(d *database, key string) { d.drop(key) },
-		"damaged": (*database).truncate,
+	rows := newTable(t)
+	for name, spoil := range map[string]func(rows map[string]string, key string){
+		"missing": func(rows map[string]string, key string) { delete(rows, key) },
+		"damaged": truncate,
 	} {
 		for _, free := range []int{600_000, 2_500_000} {
-			t.Run(fmt.Sprint(name, "/", free), func(t *testing.T) {
+			rows.add(fmt.Sprint(name, "/", free), func(t *testing.T) {
 				aimed(t, func(w *world) {
 					p := w.start("alone", pod())
-					p.load("key", workload{short: 40, complete: 100, full: 400}.size(), 100_000)
-					size := w.db.size()
-					w.db.setCapacity(size + free)
-					spoil(w.db, w.db.largestWith(keyPrefix+"key"))
-					time.Sleep(time.Hour)
+					p.load("key", workload{short: 40, complete: 40, full: 400}.size(), 100_000)
+					size := w.storedBytes()
+					w.db.SetCapacity(size + free)
+					w.spoilLargest(keyPrefix+"key", spoil)
+					w.RunFor(time.Hour)
 					if size > 12<<20 && free < 1<<20 {
 						w.wantIntact(pod())
-						w.db.setCapacity(size + 1_100_000)
+						w.db.SetCapacity(size + 1_100_000)
 					}
 					p.wantStoring()
 					w.wantIntact(pod())
@@ -69,21 +69,22 @@ func TestLossWithoutRoomForRewrite(t *testing.T) {
 			})
 		}
 	}
+	rows.run()
 }
 
 // TestOverwritesInNearlyFullStore overwrites every entry of a store that is 90% full. The data does not grow, so the node must keep storing.
 func TestOverwritesInNearlyFullStore(t *testing.T) {
 	const size = 100_000
-	skipLargeIfShort(t, size)
+	skipIfLarge(t, size)
 	t.Parallel()
 	aimed(t, func(w *world) {
 		const count = 400
 		p := w.start("alone", pod())
 		p.load("key", count, size)
-		w.db.setFullness(90)
+		w.setFullness(90)
 		for i := range count {
 			if err := p.commit(change{key: fmt.Sprint("key", i), value: valueOf("new", size)}, maxOutage); err != nil {
-				w.t.Fatalf("overwrite %d = %v, want nil", i, err)
+				w.Fatalf("overwrite %d = %v, want nil", i, err)
 			}
 		}
 		w.wantIntact(pod())
@@ -95,12 +96,12 @@ func TestFullStoreRecovers(t *testing.T) {
 	aimed(t, func(w *world) {
 		p := w.start("alone", pod())
 		p.load("key", 10, 100_000)
-		w.db.setFullness(90)
+		w.setFullness(90)
 		p.queue(change{key: "large", value: valueOf("large", 600_000)})
 		if p.waitStored(time.Hour) == nil {
-			w.t.Fatal("WaitStored = nil for an entry that does not fit, want an error")
+			w.Fatal("WaitStored = nil for an entry that does not fit, want an error")
 		}
-		w.db.setCapacity(0)
+		w.db.SetCapacity(0)
 		w.must(p.waitStored(maxOutage))
 		w.must(p.erase("key0"))
 		w.wantIntact(pod())
@@ -111,20 +112,20 @@ func TestFullStoreRecovers(t *testing.T) {
 // size of the entries, and the unfinished ones must not add up.
 func TestKilledRewritesDoNotFillTheStore(t *testing.T) {
 	const count, size = 120, 50_000
-	skipLargeIfShort(t, size)
+	skipIfLarge(t, size)
 	t.Parallel()
 	aimed(t, func(w *world) {
 		p := w.start("first", pod())
 		p.load("key", count, size)
 		p.crash()
-		limit := 2*w.db.size() + 3<<20
+		limit := 2*w.storedBytes() + 3<<20
 		for run := range 10 {
 			p = w.start(fmt.Sprint("ip", run), pod())
-			time.Sleep(3 * time.Minute) // what the last process has replaced stays for a while
-			if got := w.db.size(); got > limit {
-				w.t.Fatalf("after %d crashes, the size of the store = %d bytes, want at most %d", run, got, limit)
+			w.RunFor(3 * time.Minute) // what the last process has replaced stays for a while
+			if got := w.storedBytes(); got > limit {
+				w.Fatalf("after %d crashes, the size of the store = %d bytes, want at most %d", run, got, limit)
 			}
-			isOfRewrite := func(c call) bool { return len(c.value) > 400_000 }
+			isOfRewrite := func(c call) bool { return len(c.Value) > 400_000 }
 			p.inject(faultAtNth(1+run%4, isOfRewrite, fault{outcome: crashesAfterEffect}))
 			for p.isRunning() {
 				p.churn(300_000, true)
@@ -138,18 +139,18 @@ func TestKilledRewritesDoNotFillTheStore(t *testing.T) {
 // still delete what that compaction has replaced, or it has no room for its own.
 func TestLatePutOfCompaction(t *testing.T) {
 	const count, size = 30, 600_000
-	skipLargeIfShort(t, size)
+	skipIfLarge(t, size)
 	aimed(t, func(w *world) {
-		w.db.setCapacity(count * size * 36 / 10)
+		w.db.SetCapacity(count * size * 36 / 10)
 		first := w.start("first", pod())
 		first.load("key", count, size)
 		first.load("key", count, size)
 		var writes atomic.Int64
-		first.inject(func(c call, _ *rand.Rand) fault {
+		first.inject(func(c call) fault {
 			switch {
 			case writes.Load() == 25:
 				return fault{outcome: crashes}
-			case c.isWrite() && writes.Add(1) == 25:
+			case c.IsWrite() && writes.Add(1) == 25:
 				return fault{outcome: landsLate, lateBy: 2 * time.Second}
 			}
 			return fault{}
@@ -158,7 +159,7 @@ func TestLatePutOfCompaction(t *testing.T) {
 		first.crash()
 
 		second := w.start("second", pod())
-		time.Sleep(10 * time.Second)
+		w.RunFor(10 * time.Second)
 		for i := range 2 * count {
 			key := fmt.Sprint("key", i%count)
 			w.must(second.commit(change{key: key, value: valueOf(fmt.Sprint(i), size)}, maxOutage))

@@ -25,18 +25,17 @@ type overlap struct {
 	stopWriters context.CancelFunc
 	writers     sync.WaitGroup
 
-	mu         sync.Mutex // guards violations and tally.longestOutage while the writers run
-	tally      tally
-	violations []error
+	tallyMu sync.Mutex // guards tally.longestOutage while the writers run
+	tally   tally
 }
 
 // victimCount is the number of older keys that may be deleted.
 const victimCount = 30
 
 func newOverlap(w *world, k kind) *overlap {
-	o := &overlap{world: w, kind: k, r: w.random(), victims: make(chan string, victimCount), tally: tally{overlaps: 1}}
-	o.writing, o.stopWriters = context.WithCancel(w.t.Context())
-	w.latency = pick(o.r, time.Millisecond, time.Millisecond, 5*time.Millisecond, 40*time.Millisecond)
+	o := &overlap{world: w, kind: k, r: w.Rand(), victims: make(chan string, victimCount), tally: tally{overlaps: 1}}
+	o.writing, o.stopWriters = context.WithCancel(w.Context())
+	w.db.Latency = pick(o.r, time.Millisecond, time.Millisecond, 5*time.Millisecond, 40*time.Millisecond)
 	w.connect(k.topology)
 
 	o.settings = pod()
@@ -47,17 +46,15 @@ func newOverlap(w *world, k kind) *overlap {
 	case 1:
 		o.settings.keepsID = true
 	}
-	w.tracef("the overlap is of the kind %s, with a latency of %v and the settings %+v", k.name, w.latency, o.settings)
+	w.tracef("the overlap is of the kind %s, with a latency of %v and the settings %+v", k.name, w.db.Latency, o.settings)
 	return o
 }
 
 // violate records that a promise was broken, unless err is nil.
 func (o *overlap) violate(err error) {
 	if err != nil {
-		o.tracef("violation: %v", err)
-		o.mu.Lock()
-		defer o.mu.Unlock()
-		o.violations = append(o.violations, err)
+		o.Helper()
+		o.Errorf("%s: %v", o.kind.name, err)
 	}
 }
 
@@ -71,7 +68,7 @@ func (o *overlap) launchNext(s settings) *process {
 
 // startNext is like launchNext, but waits for the start, which must succeed.
 func (o *overlap) startNext(s settings) *process {
-	o.t.Helper()
+	o.Helper()
 	p := o.launchNext(s)
 	<-p.started
 	o.must(p.startErr)
@@ -88,9 +85,9 @@ func (o *overlap) startFirst() *process {
 		first = o.startNext(s)
 	}
 	if o.kind.isNearlyFull {
-		o.db.setFullness(90)
+		o.setFullness(90)
 	}
-	time.Sleep(10 * time.Second)
+	o.RunFor(10 * time.Second)
 	return first
 }
 
@@ -140,7 +137,8 @@ func (o *overlap) startWriter(p *process, interval time.Duration, step func(*ran
 			if !p.isRunning() || o.writing.Err() != nil {
 				return
 			}
-			step(r)
+			own := fork(r)
+			o.Do(p.label+" writes", func() { step(own) })
 		}
 	})
 }

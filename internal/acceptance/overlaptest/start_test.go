@@ -12,6 +12,7 @@ import (
 func TestStartDuringCompaction(t *testing.T) {
 	t.Parallel()
 	withEachPredecessor(t, func(t *testing.T, s settings) {
+		rows := newTable(t)
 		for _, tt := range []struct {
 			name         string
 			writes, size int
@@ -21,8 +22,8 @@ func TestStartDuringCompaction(t *testing.T) {
 			{name: "merge_in_40_writes", writes: 40, size: 100},
 			{name: "rewrite", writes: 12, size: 50_000},
 		} {
-			t.Run(tt.name, func(t *testing.T) {
-				atEveryCall(t, 12, func(w *world, tg *target) {
+			rows.add(tt.name, func(t *testing.T) {
+				atEveryCall(t, func(w *world, tg *target) {
 					old := w.start("old", s)
 					old.fill("before", 124, 1000) // its second merge is almost due
 					next := w.start("new", pod().with(tg.triggers(func() fault {
@@ -42,6 +43,7 @@ func TestStartDuringCompaction(t *testing.T) {
 				})
 			})
 		}
+		rows.run()
 	})
 }
 
@@ -50,6 +52,7 @@ func TestStartDuringCompaction(t *testing.T) {
 func TestStartKeepsLiveEntries(t *testing.T) {
 	t.Parallel()
 	withEachPredecessor(t, func(t *testing.T, s settings) {
+		rows := newTable(t)
 		for _, tt := range []struct {
 			name          string
 			appends, size int
@@ -57,8 +60,8 @@ func TestStartKeepsLiveEntries(t *testing.T) {
 			{name: "appends", appends: 7, size: 100},
 			{name: "rewrite", appends: 5, size: 50_000},
 		} {
-			t.Run(tt.name, func(t *testing.T) {
-				atEveryCall(t, 64, func(w *world, tg *target) {
+			rows.add(tt.name, func(t *testing.T) {
+				atEveryCall(t, func(w *world, tg *target) {
 					old := w.start("old", s)
 					old.load("before", 50, 100)
 					old.fill("small", tt.appends, 100)
@@ -78,6 +81,7 @@ func TestStartKeepsLiveEntries(t *testing.T) {
 				})
 			})
 		}
+		rows.run()
 	})
 }
 
@@ -85,9 +89,10 @@ func TestStartKeepsLiveEntries(t *testing.T) {
 // start may fail, but must delete nothing that is live. If it succeeds, the process must show every older entry.
 func TestStartFaultAtEveryCall(t *testing.T) {
 	t.Parallel()
+	rows := newTable(t)
 	for _, m := range mishaps() {
-		t.Run(m.name, func(t *testing.T) {
-			atEveryCall(t, 12, func(w *world, tg *target) {
+		rows.add(m.name, func(t *testing.T) {
+			atEveryCall(t, func(w *world, tg *target) {
 				old := w.start("old", pod())
 				old.load("before", 30, 100)
 				old.fill("small", 12, 100)
@@ -100,14 +105,14 @@ func TestStartFaultAtEveryCall(t *testing.T) {
 				<-next.started
 				next.inject(nil)
 				old.crash()
-				time.Sleep(m.fault.lateBy)
+				w.RunFor(m.fault.lateBy)
 				w.wantIntact(pod())
 
 				if !next.isRunning() {
 					next = w.start("third", pod())
 				}
 				if have := next.node.entries(); have.count("before")+have.count("small") != 42 {
-					w.t.Errorf("the new process shows %d of the 42 older entries", have.count("before")+have.count("small"))
+					w.Errorf("the new process shows %d of the 42 older entries", have.count("before")+have.count("small"))
 				}
 				next.wantStoring()
 				next.wantShown()
@@ -115,6 +120,7 @@ func TestStartFaultAtEveryCall(t *testing.T) {
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestStartBesideStalledCall stalls the old process in each call of a few large writes of one key. The new
@@ -124,23 +130,23 @@ func TestStartBesideStalledCall(t *testing.T) {
 	t.Parallel()
 	const stall = 20 * time.Second
 	withEachPredecessor(t, func(t *testing.T, s settings) {
-		atEveryCall(t, 64, func(w *world, tg *target) {
+		atEveryCall(t, func(w *world, tg *target) {
 			old := w.start("old", s)
 			old.load("before", 30, 100)
 
 			old.inject(tg.suffers(fault{stall: stall}))
-			w.tasks.Go(func() {
+			go func() {
 				for range 6 {
 					old.churn(20_000, true)
 				}
-			})
+			}()
 			tg.await(time.Second)
 			old.inject(nil)
 			end := time.Now().Add(stall + 300*time.Millisecond)
 
 			next := w.start("new", pod())
 			next.churn(10, true) // leaves most of the store as garbage
-			time.Sleep(time.Until(end))
+			w.RunFor(time.Until(end))
 			old.crash()
 			next.crash()
 			w.wantIntact(pod())

@@ -1,10 +1,8 @@
 package overlaptest
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
@@ -63,12 +61,12 @@ func allStrangers() []strangers {
 
 // startTogether starts both nodes on the empty store at the same time, so that neither finds the ID of the other.
 func (s strangers) startTogether(w *world) (owner, intruder *process) {
-	w.t.Helper()
+	w.Helper()
 	// A node reads the index and later the ID, and writes each afterward. Both nodes must have read before either writes.
 	slowWrites := func() injector {
-		index := faultAtNth(1, call.isWrite, fault{stall: time.Second})
-		id := faultAtNth(1, func(c call) bool { return c.isWrite() && strings.HasPrefix(c.key, "gossip.self.") }, fault{stall: time.Second})
-		return func(c call, r *rand.Rand) fault { return cmp.Or(index(c, r), id(c, r)) }
+		index := faultAtNth(1, call.IsWrite, fault{stall: time.Second})
+		id := faultAtNth(1, func(c call) bool { return c.IsWrite() && strings.HasPrefix(c.Key, "gossip.self.") }, fault{stall: time.Second})
+		return func(c call) fault { return fault{stall: max(index(c).stall, id(c).stall)} }
 	}
 	owner = w.launch("owner", s.owner.with(slowWrites()))
 	intruder = w.launch("intruder", s.intruder.with(slowWrites()))
@@ -76,15 +74,15 @@ func (s strangers) startTogether(w *world) (owner, intruder *process) {
 		<-p.started
 		w.must(p.startErr)
 	}
-	time.Sleep(100 * time.Millisecond)
+	w.RunFor(100 * time.Millisecond)
 	return owner, intruder
 }
 
 // wantNotAdopted fails the test if the process shows a key that begins with prefix.
 func (p *process) wantNotAdopted(prefix string) {
-	p.world.t.Helper()
+	p.world.Helper()
 	if got := p.node.entries().count(prefix); got != 0 {
-		p.world.t.Errorf("entries of another node that %s shows = %d, want 0", p.addr, got)
+		p.world.Errorf("entries of another node that %s shows = %d, want 0", p.label, got)
 	}
 }
 
@@ -98,7 +96,7 @@ func TestStrangerWithLateClock(t *testing.T) {
 			}.startTogether(w)
 			owner.fill("owned", count, 100)
 			if err := intruder.storeNew(maxOutage); !errors.Is(err, gossip.ErrOtherStore) {
-				w.t.Errorf("after %d writes of the owner, the intruder's Put with Stored = %v, want %v", count, err, gossip.ErrOtherStore)
+				w.Errorf("after %d writes of the owner, the intruder's Put with Stored = %v, want %v", count, err, gossip.ErrOtherStore)
 			}
 			intruder.wantNotAdopted("owned")
 			w.must(owner.storeNew(time.Second))
@@ -109,52 +107,55 @@ func TestStrangerWithLateClock(t *testing.T) {
 // TestStrangersStartTogether checks that a node never adopts, overwrites or deletes the entries of another node that has stored
 // first, whether that node is idle or has gone.
 func TestStrangersStartTogether(t *testing.T) {
+	rows := newTable(t)
 	for _, s := range allStrangers() {
-		t.Run(s.name, func(t *testing.T) {
+		rows.add(s.name, func(t *testing.T) {
 			aimed(t, func(w *world) {
 				owner, intruder := s.startTogether(w)
 				owner.fill("owned", 5, 100)
 				w.must(owner.commit(change{key: "shared", value: "of the owner"}, patience))
 				err := intruder.send(change{key: "shared", value: "of the intruder"}, true, patience)
 				if !errors.Is(err, gossip.ErrOtherStore) {
-					w.t.Errorf("the intruder's Put with Stored = %v, want %v", err, gossip.ErrOtherStore)
+					w.Errorf("the intruder's Put with Stored = %v, want %v", err, gossip.ErrOtherStore)
 				}
 
-				time.Sleep(5 * time.Minute)
+				w.RunFor(5 * time.Minute)
 				intruder.wantNotAdopted("owned")
 				w.must(owner.storeNew(time.Second))
 				w.must(owner.shutdown())
 
-				time.Sleep(time.Hour)
+				w.RunFor(time.Hour)
 				intruder.wantNotAdopted("owned")
 				if err := intruder.shutdown(); !errors.Is(err, gossip.ErrOtherStore) {
-					w.t.Errorf("the intruder's Shutdown = %v, want %v", err, gossip.ErrOtherStore)
+					w.Errorf("the intruder's Shutdown = %v, want %v", err, gossip.ErrOtherStore)
 				}
 				w.wantIntact(s.owner)
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestLateStranger starts a node on the store of another that runs. It must be refused, unless it looks like the next process of
 // a deploy. In that case the two exchange their entries, but the owner must still lose none.
 func TestLateStranger(t *testing.T) {
+	rows := newTable(t)
 	for _, s := range allStrangers() {
-		t.Run(s.name, func(t *testing.T) {
+		rows.add(s.name, func(t *testing.T) {
 			aimed(t, func(w *world) {
 				owner := w.start("owner", s.owner)
 				owner.fill("early", 5, 100)
 				intruder, err := w.tryStart("intruder", s.intruder)
 				isRefused := errors.Is(err, gossip.ErrOtherStore)
 				if !isRefused && (err != nil || !s.looksLikeDeploy) {
-					w.t.Fatalf("the intruder's Start = %v, want %v", err, gossip.ErrOtherStore)
+					w.Fatalf("the intruder's Start = %v, want %v", err, gossip.ErrOtherStore)
 				}
 
 				owner.fill("late", 12, 100)
 				if !isRefused {
 					intruder.queueNew()
 				}
-				time.Sleep(5 * time.Minute)
+				w.RunFor(5 * time.Minute)
 				intruder.crash()
 				owner.wantStoring()
 				owner.wantShown()
@@ -162,18 +163,19 @@ func TestLateStranger(t *testing.T) {
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestStrangersWriteTogether lets two nodes make their first writes to one store at the same time. Neither may adopt the other's entries or
 // lose its own. The mistake must be logged, and a node that has confirmed its write must be able to restart and store.
 func TestStrangersWriteTogether(t *testing.T) {
+	rows := newTable(t)
 	for _, s := range allStrangers() {
-		t.Run(s.name, func(t *testing.T) {
-			for _, seed := range seeds(t, workload{short: 2, complete: 10, full: 40}) {
-				inWorld(t, seed, func(w *world) { writeTogether(w, s) })
-			}
+		rows.add(s.name, func(t *testing.T) {
+			inWorlds(t, workload{short: 1, complete: 2, full: 5}.size(), func(w *world) { writeTogether(w, s) })
 		})
 	}
+	rows.run()
 }
 
 func writeTogether(w *world, s strangers) {
@@ -182,20 +184,20 @@ func writeTogether(w *world, s strangers) {
 	errs := make([]error, len(both))
 	var writers sync.WaitGroup
 	for i, p := range both {
-		writers.Go(func() { errs[i] = p.send(change{key: p.addr, value: "v"}, true, patience) })
+		writers.Go(func() { errs[i] = p.send(change{key: p.label, value: "v"}, true, patience) })
 	}
 	writers.Wait()
-	time.Sleep(time.Hour)
-	owner.wantNotAdopted(intruder.addr)
-	intruder.wantNotAdopted(owner.addr)
+	w.RunFor(time.Hour)
+	owner.wantNotAdopted(intruder.label)
+	intruder.wantNotAdopted(owner.label)
 	if len(owner.logged("level=ERROR"))+len(intruder.logged("level=ERROR")) == 0 {
-		w.t.Errorf("%s: neither node has logged an error", replay(w.seed))
+		w.Errorf("neither node has logged an error")
 	}
 	for _, p := range both {
 		_ = p.shutdown() // fails in a node that has been refused the store
 	}
 	if errs[0] != nil && errs[1] != nil {
-		w.t.Fatalf("%s: both nodes have been refused the store: %v", replay(w.seed), errors.Join(errs...))
+		w.Fatalf("both nodes have been refused the store: %v", errors.Join(errs...))
 	}
 
 	for i, settings := range []settings{s.owner, s.intruder} {
@@ -203,11 +205,11 @@ func writeTogether(w *world, s strangers) {
 		if errs[i] != nil || s.looksLikeDeploy {
 			continue
 		}
-		again := w.start(both[i].addr+"_again", settings)
-		if !again.node.has(both[i].addr) {
-			w.t.Errorf("%s: %s lacks its confirmed entry", replay(w.seed), again.addr)
+		again := w.start(both[i].label+"_again", settings)
+		if !again.node.has(both[i].label) {
+			w.Errorf("%s lacks its confirmed entry", again.label)
 		}
-		again.wantNotAdopted(both[1-i].addr)
+		again.wantNotAdopted(both[1-i].label)
 		again.wantStoring()
 		again.compact()
 		_ = again.shutdown() // may report the other node
@@ -216,16 +218,17 @@ func writeTogether(w *world, s strangers) {
 
 // TestOperatorEmptiesStore checks that a node which has been refused the store stores its entries once an operator has emptied it.
 func TestOperatorEmptiesStore(t *testing.T) {
+	rows := newTable(t)
 	for _, s := range allStrangers() {
-		t.Run(s.name, func(t *testing.T) {
+		rows.add(s.name, func(t *testing.T) {
 			aimed(t, func(w *world) {
 				owner, intruder := s.startTogether(w)
 				owner.fill("owned", 5, 100)
 				w.must(owner.shutdown())
 				intruder.queueNew()
-				time.Sleep(time.Minute)
+				w.RunFor(time.Minute)
 
-				w.db.restore(nil)
+				w.db.Restore(nil)
 				w.ledger = newLedger() // the operator has given the owner's entries up
 				w.must(intruder.waitStored(maxOutage))
 				intruder.wantNotAdopted("owned")
@@ -233,6 +236,7 @@ func TestOperatorEmptiesStore(t *testing.T) {
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestStrangerOnEmptiedStore empties the store of a running node. A node of another cluster then starts on it, stores entries and
@@ -241,7 +245,7 @@ func TestStrangerOnEmptiedStore(t *testing.T) {
 	aimed(t, func(w *world) {
 		first := w.start("first", settings{cluster: "prod", name: "a", keepsID: true})
 		first.fill("first", 5, 100)
-		w.db.restore(nil)
+		w.db.Restore(nil)
 		w.ledger = newLedger()
 
 		other := settings{cluster: "test", name: "b", keepsID: true}
@@ -250,10 +254,10 @@ func TestStrangerOnEmptiedStore(t *testing.T) {
 		w.must(second.shutdown())
 
 		first.queueNew()
-		time.Sleep(time.Hour)
+		w.RunFor(time.Hour)
 		first.wantNotAdopted("second")
 		if err := first.shutdown(); !errors.Is(err, gossip.ErrOtherStore) {
-			w.t.Errorf("Shutdown = %v, want %v", err, gossip.ErrOtherStore)
+			w.Errorf("Shutdown = %v, want %v", err, gossip.ErrOtherStore)
 		}
 		w.wantIntact(other)
 	})
@@ -261,29 +265,31 @@ func TestStrangerOnEmptiedStore(t *testing.T) {
 
 // TestStrangerAfterChangeOfIdentity starts another node on a store whose older segments name no ID or no cluster.
 func TestStrangerAfterChangeOfIdentity(t *testing.T) {
+	rows := newTable(t)
 	for name, tt := range map[string]struct{ earlier, stranger settings }{
 		"ID":      {earlier: settings{cluster: "prod", name: "pod", keepsID: true}, stranger: settings{cluster: "prod", name: "other"}},
 		"cluster": {earlier: settings{name: "pod"}, stranger: settings{cluster: "test", name: "pod"}},
 	} {
-		t.Run(name, func(t *testing.T) {
+		rows.add(name, func(t *testing.T) {
 			aimed(t, func(w *world) {
 				for i, s := range []settings{tt.earlier, pod()} {
 					p := w.start(fmt.Sprint("owner", i), s)
-					p.load(p.addr, 30, 2000)
+					p.load(p.label, 30, 2000)
 					w.must(p.shutdown())
 				}
 				stranger, err := w.tryStart("stranger", tt.stranger)
 				if !errors.Is(err, gossip.ErrOtherStore) {
-					w.t.Errorf("the stranger's Start = %v, want %v", err, gossip.ErrOtherStore)
+					w.Errorf("the stranger's Start = %v, want %v", err, gossip.ErrOtherStore)
 				}
 				if err == nil {
 					stranger.compact()
-					time.Sleep(5 * time.Minute)
+					w.RunFor(5 * time.Minute)
 				}
 				w.wantIntact(pod())
 			})
 		})
 	}
+	rows.run()
 }
 
 // TestRenameByWayOfKeptID renames a node while it keeps its ID in the store, and then derives the ID from the new name.
@@ -293,7 +299,7 @@ func TestRenameByWayOfKeptID(t *testing.T) {
 		for i, s := range []settings{pod(), {cluster: "prod", name: "renamed", keepsID: true}, renamed} {
 			p := w.start(fmt.Sprint("run", i), s)
 			p.wantShown()
-			p.load(p.addr, 30, 2000)
+			p.load(p.label, 30, 2000)
 			w.must(p.shutdown())
 		}
 		w.wantIntact(renamed)

@@ -23,7 +23,7 @@ func (p *process) newKey() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.keys++
-	return fmt.Sprint(p.addr, "/", p.keys)
+	return fmt.Sprint(p.label, "/", p.keys)
 }
 
 // send passes c to the node, and waits for at most timeout.
@@ -37,7 +37,7 @@ func (p *process) commit(c change, timeout time.Duration) error {
 	if err := p.send(c, true, timeout); err != nil {
 		return err
 	}
-	p.world.tracef("%s: confirms %s", p.addr, c.key)
+	p.world.tracef("%s: confirms %s", p.label, c.key)
 	p.world.ledger.confirm(c)
 	return nil
 }
@@ -53,7 +53,7 @@ func (p *process) erase(key string) error { return p.commit(change{key: key}, pa
 
 // queue makes a change without waiting for the store. A later WaitStored or stop of the process can confirm it.
 func (p *process) queue(c change) {
-	p.world.t.Helper()
+	p.world.Helper()
 	p.world.ledger.attempt(c)
 	p.world.must(p.send(c, false, patience))
 	p.mu.Lock()
@@ -63,7 +63,7 @@ func (p *process) queue(c change) {
 
 // queueNew queues an entry with a new key. That makes the node look at its store soon.
 func (p *process) queueNew() {
-	p.world.t.Helper()
+	p.world.Helper()
 	key := p.newKey()
 	p.queue(change{key: key, value: key})
 }
@@ -92,7 +92,7 @@ func (p *process) confirmQueued(f func() error) error {
 
 // fill stores the keys prefix0, prefix1 and so on, each with a write of the store of its own.
 func (p *process) fill(prefix string, count, size int) {
-	p.world.t.Helper()
+	p.world.Helper()
 	for i := range count {
 		key := fmt.Sprint(prefix, i)
 		p.world.must(p.commit(change{key: key, value: valueOf(key, size)}, time.Hour))
@@ -101,7 +101,7 @@ func (p *process) fill(prefix string, count, size int) {
 
 // load is like fill, but stores the entries together.
 func (p *process) load(prefix string, count, size int) {
-	p.world.t.Helper()
+	p.world.Helper()
 	for i := range count {
 		key := fmt.Sprint(prefix, i)
 		p.queue(change{key: key, value: valueOf(key, size)})
@@ -117,7 +117,7 @@ func (p *process) churn(size int, isStored bool) {
 
 // overwrite commits count values of the given size for hotKey, in a process that must confirm each within maxOutage.
 func (p *process) overwrite(count, size int) {
-	p.world.t.Helper()
+	p.world.Helper()
 	for range count {
 		value := valueOf(p.newKey(), size)[:size] // a full node accepts a value only if it is no larger than the last
 		p.world.must(p.send(change{key: hotKey, value: value}, true, maxOutage))
@@ -133,16 +133,16 @@ func (p *process) compact() {
 
 // wantStoring fails the test unless the process confirms a write within maxOutage.
 func (p *process) wantStoring() {
-	p.world.t.Helper()
+	p.world.Helper()
 	if err := p.storeNew(maxOutage); err != nil {
-		p.world.t.Errorf("%s: Put with Stored = %v, want nil within %v", p.addr, err, maxOutage)
+		p.world.Errorf("%s: Put with Stored = %v, want nil within %v", p.label, err, maxOutage)
 	}
 }
 
 // wantShown fails the test if the node lacks a confirmed write.
 func (p *process) wantShown() {
-	p.world.t.Helper()
+	p.world.Helper()
 	if err := p.world.ledger.audit(p.node.entries()).err(); err != nil {
-		p.world.t.Errorf("in the process %s: %v", p.addr, err)
+		p.world.Errorf("in the process %s: %v", p.label, err)
 	}
 }
