@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // The tests in this file check that a node never drops an entry just because other nodes do not have it.
@@ -35,6 +36,7 @@ func TestStaleNodeStartsFirst(t *testing.T) {
 }
 
 func TestStaleNodeRunsBehindPartition(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a long period")
 	run(t, 3, func(c *cluster) {
 		c.partition(62*hour, 2)
 		c.put(0, "config:k", "v")
@@ -49,6 +51,7 @@ func TestStaleNodeRunsBehindPartition(t *testing.T) {
 
 // Only n2 persists the keys. The other nodes restart while it is down, so its disk has the only copy.
 func TestOnlyPersistentNodeReturns(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a long period")
 	const keys = 1000
 	run(t, 3, func(c *cluster) {
 		for i := range keys {
@@ -75,6 +78,7 @@ func TestOnlyPersistentNodeReturns(t *testing.T) {
 
 // The version of the write predates the partition, so peers cannot tell from its timestamp that the write is new.
 func TestVersionedWriteOnIsolatedNode(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a long period")
 	run(t, 3, func(c *cluster) {
 		version := time.Now().Add(-hour)
 		c.partition(30*hour, 2)
@@ -101,7 +105,7 @@ func TestStoredWriteBeforeLongOutage(t *testing.T) {
 }
 
 func TestOtherNodesLoseTheirDisks(t *testing.T) {
-	for _, absence := range []string{"stopped", "partitioned"} {
+	for _, absence := range []string{"stopped", "partitioned"}[:sized(1, 2, 2)] {
 		t.Run(absence, func(t *testing.T) {
 			run(t, 3, func(c *cluster) {
 				c.put(2, "config:k", "v")

@@ -28,7 +28,7 @@ func TestDeletionOutlastsLongAbsence(t *testing.T) {
 				if how == "down" {
 					c.stop(1)
 				} else {
-					c.partition(32*day, 1)
+					c.partition(sized(3*day, 3*day, 32*day), 1)
 				}
 				c.delete(0, "config:deleted")
 				if how == "down" {
@@ -97,14 +97,14 @@ func TestTombstoneBudget(t *testing.T) {
 
 func TestShortLivedKeysAreBounded(t *testing.T) {
 	if testing.Short() {
-		t.Skip("skipping in short mode: writes 20,000 keys")
+		t.Skip("skipping in short mode: writes thousands of keys")
 	}
 	const (
 		limit      = 4000
 		perSecond  = 1000
-		seconds    = 20
 		tombstones = 10
 	)
+	seconds := sized(8, 8, 20)
 	run(t, 3, func(c *cluster) {
 		for i := range tombstones {
 			c.put(2, fmt.Sprint("config:", i), "v")
@@ -129,7 +129,7 @@ func TestShortLivedKeysAreBounded(t *testing.T) {
 		c.RunFor(hour)
 		for i := range 2 {
 			stats, status := c.App(i).Stats(), c.App(i).Status()
-			if stats.InfosExpired < seconds*perSecond || stats.TombstonesEvicted != 0 || status.Tombstones != tombstones {
+			if stats.InfosExpired < uint64(seconds*perSecond) || stats.TombstonesEvicted != 0 || status.Tombstones != tombstones {
 				c.Errorf("n%d has %d expired keys, %d evictions and %d tombstones; want at least %d, 0 and %d",
 					i, stats.InfosExpired, stats.TombstonesEvicted, status.Tombstones, seconds*perSecond, tombstones)
 			}
@@ -146,13 +146,13 @@ func TestShortLivedKeysAreBounded(t *testing.T) {
 // first period. After that, memory, disk use and join traffic must stay flat.
 func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 	if testing.Short() {
-		t.Skip("skipping in short mode: simulates 360 restarts")
+		t.Skip("skipping in short mode: simulates over a hundred restarts")
 	}
 	const (
 		tombstoneHours = 4
-		period         = 120 // in hours, which is also the room for exposed tombstones
 		live           = 20
 	)
+	period := sized(40, 40, 120) // in hours, which is also the room for exposed tombstones
 	type usage struct{ records, disk, join int }
 	run(t, 2, func(c *cluster) {
 		key := func(n int) string { return fmt.Sprintf("config:%04d", n) }
@@ -175,7 +175,7 @@ func TestResourcesAreFlatAcrossRestarts(t *testing.T) {
 
 			p, status := &peaks[h/period], c.App(i).Status()
 			p.records = max(p.records, status.Infos+status.Deletions)
-			p.disk = max(p.disk, c.disks[i].bytes())
+			p.disk = max(p.disk, c.diskBytes(i))
 		}
 		for p, bytes := range joins {
 			// An occasional join transfers the state twice, so use the 95th percentile instead of the maximum.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"testing"
 	"time"
 
@@ -33,8 +32,7 @@ type cluster struct {
 	*gossiptest.Cluster[*gossip.Gossip]
 	*gossiptest.Sim
 
-	logs  []*nodetest.Log // warnings of each node, kept across restarts
-	disks []*disk         // disk usage of each node, kept across restarts
+	logs []*nodetest.Log // warnings of each node, kept across restarts
 }
 
 // An option changes the configuration of node i at each of its starts.
@@ -60,7 +58,6 @@ func runFor(t *testing.T, warmUp time.Duration, n int, scenario func(c *cluster)
 		c := &cluster{Sim: s}
 		for range n {
 			c.logs = append(c.logs, new(nodetest.Log))
-			c.disks = append(c.disks, &disk{sizes: map[string]int{}})
 		}
 		c.Cluster = gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
 			cfg := h.Config()
@@ -70,7 +67,6 @@ func runFor(t *testing.T, warmUp time.Duration, n int, scenario func(c *cluster)
 				TombstoneTTL: day, Ping: hour / 3, Resolve: hour / 3, Sentinel: day, ClusterID: day,
 			}
 			cfg.Logger = c.logs[h.Index()].Logger(slog.LevelWarn)
-			cfg.Store = meteredStore{cfg.Store, c.disks[h.Index()]}
 			for _, o := range options {
 				o(h.Index(), &cfg)
 			}
@@ -165,45 +161,16 @@ func (c *cluster) want(key, want string) {
 	}
 }
 
-// A disk tracks the size of the store of one host. It does not notice a fault.Wipe.
-type disk struct {
-	mu    sync.Mutex // guards sizes
-	sizes map[string]int
-}
-
-func (d *disk) set(key string, size int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.sizes[key] = size
-}
-
-func (d *disk) bytes() (n int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, size := range d.sizes {
-		n += size
+// diskBytes returns the size of the keys and values in the store of node i, which must be running.
+func (c *cluster) diskBytes(i int) (n int) {
+	store := c.Host(i).Store()
+	keys, err := store.List(c.Context(), "")
+	c.must(err)
+	for _, key := range keys {
+		if value, err := store.Get(c.Context(), key); !errors.Is(err, storage.ErrNotFound) { // the node may have deleted the key
+			c.must(err)
+			n += len(key) + len(value)
+		}
 	}
 	return n
-}
-
-// meteredStore wraps a Store and records the size of each stored value in a disk.
-type meteredStore struct {
-	storage.Store
-	disk *disk
-}
-
-func (s meteredStore) Put(ctx context.Context, key string, value []byte) error {
-	err := s.Store.Put(ctx, key, value)
-	if err == nil {
-		s.disk.set(key, len(key)+len(value))
-	}
-	return err
-}
-
-func (s meteredStore) Delete(ctx context.Context, key string) error {
-	err := s.Store.Delete(ctx, key)
-	if err == nil {
-		s.disk.set(key, 0)
-	}
-	return err
 }

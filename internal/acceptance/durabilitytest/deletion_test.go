@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // The tests in this file check that a deleted key stays deleted for as long as its tombstone is retained.
@@ -33,14 +34,14 @@ func TestDeletionHoldsAgainstAbsentNode(t *testing.T) {
 // Each side of the partition has two nodes and deletes a different key.
 func TestDeletionsHoldAcrossPartition(t *testing.T) {
 	if testing.Short() {
-		t.Skip("skipping in short mode: simulates a month-long partition")
+		t.Skip("skipping in short mode: simulates a long partition")
 	}
 	run(t, 4, func(c *cluster) {
 		for _, key := range []string{"config:left", "config:right", "config:live"} {
 			c.put(0, key, "v")
 		}
 		c.RunFor(hour)
-		c.partition(29*day, 2, 3)
+		c.partition(sized(3*day, 3*day, 29*day), 2, 3)
 		c.delete(0, "config:left")
 		c.delete(3, "config:right")
 		c.heal()
@@ -51,6 +52,7 @@ func TestDeletionsHoldAcrossPartition(t *testing.T) {
 }
 
 func TestDeletionOnIsolatedNode(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a long period")
 	run(t, 3, func(c *cluster) {
 		c.put(0, "config:k", "v")
 		c.RunFor(hour)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -155,7 +155,7 @@ func TestLowerLimitKeepsStoredWrites(t *testing.T) {
 		{"no ID, of a deletion", noID, small, data{"config:k": absent}},
 	}
 	for i, tt := range tests {
-		if testing.Short() && i%5 != 0 {
+		if testing.Short() && i > 0 {
 			continue
 		}
 		for _, lowered := range [][]int{{0}, {0, 1, 2}} {
@@ -182,7 +182,7 @@ func TestLowerLimitKeepsStoredWrites(t *testing.T) {
 					}
 					c.start(0)
 					for round := range 2 {
-						c.RunFor(12 * hour)
+						c.RunFor(sized(4*hour, 4*hour, 12*hour))
 						c.wantData(want, 0)
 						for i := 1; i < 3; i++ {
 							if text := c.lacks(i, want); text != "" && !c.reportsGap(i) && !c.reportsGap(0) {
@@ -238,12 +238,8 @@ func TestStoredWriteSpreadsOnceNodeHasID(t *testing.T) {
 // TestRestartsWithRandomLimits stops and starts nodes with random limits, while the running ones write. The oracle is
 // the list of acknowledged writes, which are made at distinct times.
 func TestRestartsWithRandomLimits(t *testing.T) {
-	seeds := 3
-	if os.Getenv("GRAPEVINE_FULL") != "" {
-		seeds = 200
-	} else if testing.Short() {
-		seeds = 1
-	}
+	nodetest.SkipIfShort(t, "simulates a long period")
+	seeds := sized(2, 2, 200)
 	limits := []func(*gossip.Config){nil, nil, lowValue, lowKey, lowFrame, lowMaxFrame}
 	for seed := range seeds {
 		t.Run(fmt.Sprint("seed-", seed), func(t *testing.T) {

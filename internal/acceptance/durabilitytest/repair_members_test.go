@@ -136,7 +136,7 @@ func TestRepairWaitsForSlowMember(t *testing.T) {
 		{name: "peer", nodes: 3, keys: 300, bytesPerSecond: 1500},
 		{name: "not a peer", nodes: 12, keys: 200, isDistant: true, bytesPerSecond: 1500},
 		{name: "both dial-only", nodes: 5, keys: 200, options: []option{only(dialingOnly, 3, 4)}, bytesPerSecond: 1000},
-		{name: "whole import", nodes: 3, keys: 2000, bytesPerSecond: 12500},
+		{name: "whole import", nodes: 3, keys: sized(500, 500, 2000), bytesPerSecond: sized(3125.0, 3125, 12500)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.name != "both dial-only" {
@@ -334,10 +334,7 @@ func TestRepairInterruptedByShutdown(t *testing.T) {
 func TestRepairUnderFaults(t *testing.T) {
 	t.Setenv("GOSSIPTEST_SAVE", "0")
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
-	seeds, keyCount := 25, 40
-	if testing.Short() {
-		seeds, keyCount = 1, 15
-	}
+	seeds, keyCount := sized(1, 3, 25), sized(15, 40, 40)
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		s.SkipCheck()
 		s.MaxSteps(20_000_000)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // bigKey is not persisted, so its value is lost with the last node that holds it.
@@ -32,10 +33,7 @@ func (c *cluster) wantWaiting(i int, text string) {
 // higher limits must stop searching for it, say which key it was, and be ready once they are bootstrapped. A node with the
 // low limit cannot search. It must not become ready, until the key that its error names has been deleted.
 func TestLostValueLeavesClusterQuiet(t *testing.T) {
-	n := 8 // enough that most nodes have to dial others
-	if testing.Short() {
-		n = 4
-	}
+	n := sized(4, 8, 8) // with eight, most nodes have to dial others
 	s := settings{}
 	for i := 1; i < n; i++ {
 		s[i] = lowValue
@@ -128,6 +126,7 @@ func fetchPastSmallHubs(t *testing.T, hubs int) {
 // TestDialOnlyNodeDeliversPastSmallHubs is the reverse: the one member that can hold the value must get it from its
 // dial-only writer. The writer must then keep that link, instead of closing it as surplus and dialing it again.
 func TestDialOnlyNodeDeliversPastSmallHubs(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a long period")
 	const hubs, leaf = 4, 4
 	for holder := range hubs {
 		s := settings{0: lowValue, 1: lowValue, 2: lowValue, 3: lowValue, leaf: func(cfg *gossip.Config) { cfg.DialOnly = true }}

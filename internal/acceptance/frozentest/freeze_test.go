@@ -22,6 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -34,11 +35,12 @@ var freezeDir = flag.String("freeze", "", "keep the store that TestFreeze writes
 func TestFreeze(t *testing.T) {
 	dir := *freezeDir
 	if dir == "" {
+		nodetest.SkipIfShort(t, "simulates 30 hours")
 		dir = filepath.Join(t.TempDir(), "current")
 	}
 	check(t, os.Mkdir(dir, 0o777))
 	synctest.Test(t, func(t *testing.T) { freeze(t, dir) })
-	testRelease(t, dir)
+	testRelease(t, dir, true)
 }
 
 // A writer runs the program whose store is frozen. It takes the expected state from what that program does, and never from the store.

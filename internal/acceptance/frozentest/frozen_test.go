@@ -26,6 +26,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -34,7 +35,8 @@ import (
 )
 
 const (
-	latestRelease = 14
+	latestRelease  = 14
+	lastWithChunks = 13 // the last release that wrote the first format
 
 	// downtime is long enough for the shortest TTL to end, and short enough for the events to be retained.
 	downtime = 5 * time.Minute
@@ -45,18 +47,25 @@ func TestFrozenStores(t *testing.T) {
 		name := fmt.Sprintf("release-%02d", release)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			testRelease(t, filepath.Join("testdata", name))
+			isSample := release == latestRelease || release == lastWithChunks
+			testRelease(t, filepath.Join("testdata", name), isSample || !testing.Short())
 		})
 	}
 }
 
-// testRelease checks the frozen store in dir.
-func testRelease(t *testing.T, dir string) {
+// isFull reports whether the tests visit every crash.
+func isFull() bool { return os.Getenv("GRAPEVINE_FULL") == "1" }
+
+// testRelease checks the frozen store in dir. Unless isThorough is set, it checks only that the store opens whole, before and after a write.
+func testRelease(t *testing.T, dir string, isThorough bool) {
 	var want state
 	readJSON(t, os.DirFS(dir), "state.json", &want)
 	killed := func(t *testing.T) *image { return &image{dir: copyStore(t, dir), want: want} }
 
 	t.Run("killed", func(t *testing.T) { killed(t).run(t, want.Time.Add(downtime), (*image).restartTwice) })
+	if !isThorough {
+		return
+	}
 	t.Run("clock set back", func(t *testing.T) {
 		// An incarnation normally follows the clock, which would hide the loss of the stored one.
 		killed(t).run(t, want.Time.AddDate(-1, 0, 0), func(m *image) { m.with(gossip.Config{}, m.wantIdentity) })
@@ -80,7 +89,10 @@ func testRelease(t *testing.T, dir string) {
 	defer archive.Close()
 	var later history
 	readJSON(t, archive, "history.json", &later)
-	for _, c := range later.Crashes {
+	for i, c := range later.Crashes {
+		if testing.Short() && i%4 != 0 {
+			continue
+		}
 		t.Run(fmt.Sprintf("%s after %d calls", c.During, c.Calls), func(t *testing.T) {
 			m := killed(t)
 			m.replay(t, archive, later, c)
@@ -90,7 +102,7 @@ func testRelease(t *testing.T, dir string) {
 }
 
 // testKilledAgain crashes the first run of the current code before each of its writes. That run lasts until the node has migrated the store,
-// and deleted the last chunk of the first format.
+// and deleted the last chunk of the first format. Without GRAPEVINE_FULL=1, it crashes before the first four writes, and every sixteenth.
 func testKilledAgain(t *testing.T, m *image) {
 	const hotKey = appPrefix + "hot"
 	m.ignored = []string{hotKey}
@@ -98,7 +110,7 @@ func testKilledAgain(t *testing.T, m *image) {
 	parent, calls := t.TempDir(), 0
 	m.beforeWrite = func() error {
 		calls++
-		if testing.Short() && calls > 4 && calls%16 != 0 {
+		if !isFull() && calls > 4 && calls%16 != 0 {
 			return nil
 		}
 		copies = append(copies, filepath.Join(parent, strconv.Itoa(calls-1)))
@@ -196,7 +208,7 @@ func (m *image) with(cfg gossip.Config, f func(context.Context, *gossip.Gossip))
 	cfg.ClusterID, cfg.Name, cfg.Transport, cfg.KeepInfos = cluster, "frozen", m.net.Listen("frozen"), keptPrefixes
 	cfg.Store = files
 	if m.beforeWrite != nil {
-		cfg.Store = &watchedStore{Store: files, before: m.beforeWrite}
+		cfg.Store = watched(files, m.beforeWrite)
 	}
 	if cfg.KeepNodeID = m.want.NodeID != 0; !cfg.KeepNodeID {
 		cfg.NodeID = 1
@@ -471,21 +483,19 @@ func copyStore(t *testing.T, dir string) string {
 	return copied
 }
 
-// A watchedStore calls before ahead of each write. Its calls take turns, so that the directory does not change meanwhile.
-type watchedStore struct {
-	*filestore.Store
-	mu     sync.Mutex
-	before func() error
-}
-
-func (s *watchedStore) Put(ctx context.Context, key string, value []byte) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return errors.Join(s.before(), s.Store.Put(ctx, key, value))
-}
-
-func (s *watchedStore) Delete(ctx context.Context, key string) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return errors.Join(s.before(), s.Store.Delete(ctx, key))
+// watched returns a view of files that calls before ahead of each write. The writes take turns, so that the directory does not change meanwhile.
+func watched(files *filestore.Store, before func() error) *gossipfake.Store {
+	var mu sync.Mutex
+	return &gossipfake.Store{Base: files,
+		PutFunc: func(ctx context.Context, key string, value []byte) error {
+			mu.Lock()
+			defer mu.Unlock()
+			return errors.Join(before(), files.Put(ctx, key, value))
+		},
+		DeleteFunc: func(ctx context.Context, key string) error {
+			mu.Lock()
+			defer mu.Unlock()
+			return errors.Join(before(), files.Delete(ctx, key))
+		},
+	}
 }

@@ -1,11 +1,8 @@
 package persisttest
 
 import (
-	"context"
-	"errors"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -23,10 +20,10 @@ func TestStandaloneNodeJoinsCluster(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		for id := range gossip.NodeID(3) {
-			start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, id+1, new(storage.Memory))))
+			start(t, withSlowTimers(nodetest.PersistentConfig(net, id+1, new(storage.Memory))))
 		}
 		pass(48 * time.Hour)
-		cfg := nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 9, &disk))
+		cfg := withSlowTimers(nodetest.PersistentConfig(net, 9, &disk))
 		net.Partition([]transport.Addr{cfg.Transport.Addr()})
 		cfg.Resolvers = nil
 		g, stop := startStop(t, cfg)
@@ -36,7 +33,7 @@ func TestStandaloneNodeJoinsCluster(t *testing.T) {
 		mustStop(t, stop)
 		pass(10 * time.Second)
 		net.Heal()
-		g = start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 9, &disk)))
+		g = start(t, withSlowTimers(nodetest.PersistentConfig(net, 9, &disk)))
 		pass(10 * time.Minute)
 		wantInfo(t, g, "kept:own", "v")
 	})
@@ -45,21 +42,22 @@ func TestStandaloneNodeJoinsCluster(t *testing.T) {
 // TestOnlyPersistingNodeReturnsLate stops all nodes. The nodes without a Store restart empty, and the only node
 // with a Store follows 30 hours later. It must keep its entry.
 func TestOnlyPersistingNodeReturnsLate(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
-		_, stop1 := startStop(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 1)))
-		_, stop2 := startStop(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 2)))
-		g, stop3 := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
+		_, stop1 := startStop(t, withSlowTimers(nodetest.ConfigWithResolver(net, 1)))
+		_, stop2 := startStop(t, withSlowTimers(nodetest.ConfigWithResolver(net, 2)))
+		g, stop3 := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
 		pass(time.Minute)
 		mustAdd(t, g, "kept:k", "v")
 		pass(3 * time.Hour)
 		mustStop(t, stop1)
 		mustStop(t, stop2)
 		mustStop(t, stop3)
-		start(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 1)))
-		start(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 2)))
+		start(t, withSlowTimers(nodetest.ConfigWithResolver(net, 1)))
+		start(t, withSlowTimers(nodetest.ConfigWithResolver(net, 2)))
 		pass(30 * time.Hour)
-		g = start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
+		g = start(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
 		pass(10 * time.Minute)
 		wantInfo(t, g, "kept:k", "v")
 	})
@@ -70,9 +68,9 @@ func TestOnlyPersistingNodeReturnsLate(t *testing.T) {
 func missDeletion(t *testing.T, net *gossiptest.Network, disk storage.Store) (others []*gossip.Gossip) {
 	t.Helper()
 	for id := range gossip.NodeID(2) {
-		others = append(others, start(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, id+1))))
+		others = append(others, start(t, withSlowTimers(nodetest.ConfigWithResolver(net, id+1))))
 	}
-	g, stop := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, disk)))
+	g, stop := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, disk)))
 	nodetest.WaitCaughtUp(t, g)
 	mustAdd(t, g, "kept:deleted", "v")
 	pass(3 * time.Hour)
@@ -89,7 +87,7 @@ func TestOnlyPersistingNodeMissesDeletion(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := missDeletion(t, net, &disk)
-		g := start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
+		g := start(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
 		pass(10 * time.Minute)
 		for _, x := range append(others, g) {
 			wantInfo(t, x, "kept:deleted", "")
@@ -102,14 +100,14 @@ func TestOnlyPersistingNodeMissesDeletion(t *testing.T) {
 func TestPersistingNodeGetsResolversBeforeStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
-		start(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 1)))
-		start(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 2)))
-		g, stop := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
+		start(t, withSlowTimers(nodetest.ConfigWithResolver(net, 1)))
+		start(t, withSlowTimers(nodetest.ConfigWithResolver(net, 2)))
+		g, stop := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
 		nodetest.WaitCaughtUp(t, g)
 		mustAdd(t, g, "kept:k", "v")
 		pass(3 * time.Hour)
 		mustStop(t, stop)
-		cfg := nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk))
+		cfg := withSlowTimers(nodetest.PersistentConfig(net, 3, &disk))
 		resolvers := cfg.Resolvers
 		cfg.Resolvers = nil
 		g = nodetest.New(t, cfg)
@@ -127,10 +125,11 @@ func TestPersistingNodeGetsResolversBeforeStart(t *testing.T) {
 // before it has compared its Store with the cluster, as when a deployment is rolled back. The deleted entry must
 // not reappear on the next start.
 func TestLeaveRightAfterLongDowntime(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := missDeletion(t, net, &disk)
-		g, stop := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
+		g, stop := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
 		for len(g.Status().Links) == 0 {
 			pass(time.Millisecond)
 		}
@@ -139,7 +138,7 @@ func TestLeaveRightAfterLongDowntime(t *testing.T) {
 		}
 		pass(2 * time.Second)
 		mustStop(t, stop)
-		g = start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
+		g = start(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
 		pass(10 * time.Minute)
 		for _, x := range append(others, g) {
 			wantInfo(t, x, "kept:deleted", "")
@@ -156,7 +155,7 @@ func TestMissedDeletionIsPersisted(t *testing.T) {
 		var nodes [3]*gossip.Gossip
 		var stop func() error
 		for i := range nodes {
-			nodes[i], stop = startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, gossip.NodeID(i+1), &disks[i])))
+			nodes[i], stop = startStop(t, withSlowTimers(nodetest.PersistentConfig(net, gossip.NodeID(i+1), &disks[i])))
 		}
 		for _, g := range nodes {
 			nodetest.WaitCaughtUp(t, g)
@@ -168,7 +167,7 @@ func TestMissedDeletionIsPersisted(t *testing.T) {
 		nodetest.MustDelete(t, nodes[0], "kept:deleted")
 		pass(50 * time.Hour)
 		for range 3 {
-			nodes[2], stop = startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disks[2])))
+			nodes[2], stop = startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disks[2])))
 			nodetest.WaitCaughtUp(t, nodes[2])
 			pass(10 * time.Minute)
 			for _, g := range nodes {
@@ -188,11 +187,11 @@ func TestMissedDeletionSurvivesCrash(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	for _, isDamaged := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			var disks [3]crashableStore
+			var disks [3]storage.Memory
 			var nodes [3]*gossip.Gossip
 			var stop func() error
 			for i := range nodes {
-				nodes[i], stop = startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, gossip.NodeID(i+1), &disks[i])))
+				nodes[i], stop = startStop(t, withSlowTimers(nodetest.PersistentConfig(net, gossip.NodeID(i+1), &disks[i])))
 			}
 			pass(time.Minute)
 			mustAdd(t, nodes[2], "kept:deleted", "v")
@@ -203,12 +202,11 @@ func TestMissedDeletionSurvivesCrash(t *testing.T) {
 			if isDamaged {
 				addDamagedSegment(t, &disks[2])
 			}
-			_, stop = startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disks[2])))
+			_, stop = startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disks[2])))
 			pass(3 * time.Second)
-			disks[2].dead.Store(true)
+			crashed := copyOf(t, &disks[2])
 			_ = stop()
-			disks[2].dead.Store(false)
-			nodes[2] = start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disks[2])))
+			nodes[2] = start(t, withSlowTimers(nodetest.PersistentConfig(net, 3, crashed)))
 			pass(10 * time.Minute)
 			for _, g := range nodes {
 				wantInfo(t, g, "kept:deleted", "")
@@ -221,15 +219,16 @@ func TestMissedDeletionSurvivesCrash(t *testing.T) {
 // than TombstoneTTL, so the other nodes must accept a write that the node made while partitioned before the second
 // one.
 func TestShortStopsDoNotAddUp(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
-		others := []*gossip.Gossip{start(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 1))), start(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 2)))}
-		g, stop := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
+		others := []*gossip.Gossip{start(t, withSlowTimers(nodetest.ConfigWithResolver(net, 1))), start(t, withSlowTimers(nodetest.ConfigWithResolver(net, 2)))}
+		g, stop := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
 		mustAdd(t, g, "kept:first", "v")
 		pass(3 * time.Hour)
 		mustStop(t, stop)
 		pass(21 * time.Hour)
-		cfg := nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk))
+		cfg := withSlowTimers(nodetest.PersistentConfig(net, 3, &disk))
 		g, stop = startStop(t, cfg)
 		pass(5 * time.Minute)
 		net.Partition([]transport.Addr{cfg.Transport.Addr()})
@@ -237,7 +236,7 @@ func TestShortStopsDoNotAddUp(t *testing.T) {
 		nodetest.StopUnconfirmed(t, stop)
 		pass(3 * time.Hour)
 		net.Heal()
-		start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
+		start(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disk)))
 		pass(10 * time.Minute)
 		for _, g := range others {
 			wantInfo(t, g, "kept:last", "v")
@@ -252,9 +251,9 @@ func TestTombstoneLearnedAfterDowntimeIsRetained(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disks [2]storage.Memory
-		one, stopOne := startStop(t, nodetest.WithSlowTimers(nodetest.ConfigWithResolver(net, 1)))
-		_, stopTwo := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 2, &disks[0])))
-		_, stopThree := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disks[1])))
+		one, stopOne := startStop(t, withSlowTimers(nodetest.ConfigWithResolver(net, 1)))
+		_, stopTwo := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 2, &disks[0])))
+		_, stopThree := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disks[1])))
 		pass(time.Minute)
 		mustAdd(t, one, "kept:deleted", "v")
 		pass(3 * time.Hour)
@@ -262,13 +261,13 @@ func TestTombstoneLearnedAfterDowntimeIsRetained(t *testing.T) {
 		pass(20 * time.Hour)
 		mustStop(t, stopTwo)
 		nodetest.MustDelete(t, one, "kept:deleted")
-		_, stopThree = startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disks[1])))
+		_, stopThree = startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disks[1])))
 		pass(5 * time.Minute)
 		mustStop(t, stopOne)
 		mustStop(t, stopThree)
-		three := start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 3, &disks[1])))
+		three := start(t, withSlowTimers(nodetest.PersistentConfig(net, 3, &disks[1])))
 		pass(6 * time.Hour)
-		two := start(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 2, &disks[0])))
+		two := start(t, withSlowTimers(nodetest.PersistentConfig(net, 2, &disks[0])))
 		pass(10 * time.Minute)
 		wantInfo(t, two, "kept:deleted", "")
 		wantInfo(t, three, "kept:deleted", "")
@@ -280,24 +279,4 @@ func addDamagedSegment(t *testing.T, disk storage.Store) {
 	t.Helper()
 	last := slices.Max(slices.Collect(maps.Keys(storedValues(t, disk, segmentPrefix))))
 	nodetest.Must(t, disk.Put(t.Context(), last+"000", []byte("damaged")))
-}
-
-// crashableStore is a Store that rejects all changes while dead is set, to simulate a crashed process.
-type crashableStore struct {
-	storage.Memory
-	dead atomic.Bool
-}
-
-func (s *crashableStore) Put(ctx context.Context, key string, value []byte) error {
-	if s.dead.Load() {
-		return errors.New("dead")
-	}
-	return s.Memory.Put(ctx, key, value)
-}
-
-func (s *crashableStore) Delete(ctx context.Context, key string) error {
-	if s.dead.Load() {
-		return errors.New("dead")
-	}
-	return s.Memory.Delete(ctx, key)
 }

@@ -8,13 +8,14 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 // TestMemberReturnsTwiceWithinASecond makes a member leave and rejoin repeatedly between two writes to another
 // node's Store. That node must still load its entries after a restart.
 func TestMemberReturnsTwiceWithinASecond(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var store countingStore
+		var store storage.Memory
 		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, &store))
 		nodetest.WaitCaughtUp(t, g)
 		pass(5 * time.Second)
@@ -35,7 +36,7 @@ func TestMemberReturnsTwiceWithinASecond(t *testing.T) {
 }
 
 // wantStored restarts node 1 with store, and fails the test unless it loads "kept:a" without logging an error.
-func wantStored(t *testing.T, net *gossiptest.Network, store *countingStore) {
+func wantStored(t *testing.T, net *gossiptest.Network, store storage.Store) {
 	t.Helper()
 	var log nodetest.Log
 	cfg := nodetest.PersistentConfig(net, 1, store)

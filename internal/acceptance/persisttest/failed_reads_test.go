@@ -9,50 +9,35 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
 var errRefused = errors.New("refused by the test")
 
-// refusing returns a view of disk whose Gets, Lists and Puts fail, without any effect, if refuses returns true.
-func refusing(disk storage.Store, refuses func(op, key string) bool) storage.Store {
-	return &gossipfake.Store{Base: disk,
-		GetFunc: func(ctx context.Context, key string) ([]byte, error) {
-			if refuses("get", key) {
-				return nil, errRefused
-			}
-			return disk.Get(ctx, key)
-		},
-		ListFunc: func(ctx context.Context, prefix string) ([]string, error) {
-			if refuses("list", prefix) {
-				return nil, errRefused
-			}
-			return disk.List(ctx, prefix)
-		},
-		PutFunc: func(ctx context.Context, key string, value []byte) error {
-			if refuses("put", key) {
-				return errRefused
-			}
-			return disk.Put(ctx, key, value)
-		},
-	}
+// refusing returns a view of disk whose calls fail, without any effect, if refuses returns true.
+func refusing(disk storage.Store, refuses func(method, key string) bool) storage.Store {
+	return intercept(disk, func(method, key string) error {
+		if refuses(method, key) {
+			return errRefused
+		}
+		return nil
+	})
 }
 
 // TestOneFailedReadAtStart fails each read of a start in turn, on a store of either format. The start may fail, but a node that runs must have
 // every entry, and so must the next.
 func TestOneFailedReadAtStart(t *testing.T) {
 	for _, isLegacy := range []bool{false, true} {
-		for at, isReached := int64(1), true; isReached; at++ {
+		for at, isReached := int64(1), true; isReached; at += sized[int64](20, 1, 1) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
-				disk := legacyStore(t)
+				disk := storeWith(legacyRows(t))
 				if !isLegacy {
 					wantLegacyEntries(t, net, disk)
 				}
 				var reads atomic.Int64
 				p := nodetest.Launch(t, nodetest.PersistentConfig(net, 1, refusing(disk, func(op, _ string) bool {
-					return op != "put" && reads.Add(1) == at
+					return (op == "Get" || op == "List") && reads.Add(1) == at
 				})))
 				pass(time.Second)
 				isReached = reads.Load() >= at
@@ -80,7 +65,7 @@ func TestUnreadableSegmentPreventsStart(t *testing.T) {
 		mustStop(t, stop)
 
 		segment := segmentWith(t, disk, "kept:other")
-		g = nodetest.New(t, nodetest.PersistentConfig(net, 1, refusing(disk, func(op, key string) bool { return op == "get" && key == segment })))
+		g = nodetest.New(t, nodetest.PersistentConfig(net, 1, refusing(disk, func(op, key string) bool { return op == "Get" && key == segment })))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if err := g.Run(ctx); !errors.Is(err, errRefused) || !strings.Contains(err.Error(), segment) {

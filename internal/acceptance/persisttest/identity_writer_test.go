@@ -26,6 +26,7 @@ func (r *rival) Run(ctx context.Context) error {
 
 // startRival creates a node, which writes the given backends before it joins.
 func startRival(s *gossiptest.Sim, cfg gossip.Config, backends ...string) *rival {
+	cfg.Interval = 0 // as in production, because the tests wait for minutes
 	g, err := gossip.New(cfg)
 	if err != nil {
 		s.Fatal(err)
@@ -79,8 +80,8 @@ func TestSkipGoneAfterRaisedIncarnation(t *testing.T) {
 	for _, steps := range [][]string{
 		{"duplicate"}, {"republish", "duplicate"}, {"duplicate", "republish"}, {"duplicate", "duplicate", "republish", "duplicate"},
 	} {
-		t.Run(fmt.Sprint(steps), func(t *testing.T) {
-			gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+		runRow(t, fmt.Sprint(steps), func(t *testing.T) {
+			gossiptest.RunSeeds(t, sized(1, 1, 2), func(s *gossiptest.Sim) {
 				c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *rival {
 					cfg := h.Config()
 					if h.Index() < 3 {
@@ -117,8 +118,8 @@ func TestSkipGoneAfterRaisedIncarnation(t *testing.T) {
 // shown for as long as it runs, and no longer.
 func TestSkipGoneAfterRename(t *testing.T) {
 	for _, isRepublished := range []bool{false, true} {
-		t.Run(fmt.Sprint("republished ", isRepublished), func(t *testing.T) {
-			gossiptest.RunSeeds(t, 8, func(s *gossiptest.Sim) {
+		runRow(t, fmt.Sprint("republished ", isRepublished), func(t *testing.T) {
+			gossiptest.RunSeeds(t, sized(1, 2, 8), func(s *gossiptest.Sim) {
 				saved := map[string][]byte{}
 				c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *rival {
 					cfg := h.Config()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,62 +12,53 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
-	"github.com/grapevine-go/grapevine/storage"
 )
 
-// A lateStore has one outage, whose first write stays in flight until the test delivers it.
-type lateStore struct {
-	storage.Memory
-
+// An outage makes the writes of a store fail. Its first write stays in flight until the test delivers it.
+type outage struct {
 	mu     sync.Mutex // guards what follows
 	left   int        // the outage begins with the write that takes this to zero
 	isDown bool
-	key    string
-	late   func() error
+	late   gossiptest.StoreCall // zero until the outage begins
 }
 
-func (s *lateStore) Put(_ context.Context, key string, value []byte) error {
-	value = slices.Clone(value)
-	return s.write(key, func() error { return s.Memory.Put(context.Background(), key, value) })
-}
-
-func (s *lateStore) Delete(_ context.Context, key string) error {
-	return s.write(key, func() error { return s.Memory.Delete(context.Background(), key) })
-}
-
-func (s *lateStore) write(key string, apply func() error) error {
+// judge is the rule of the store.
+func (s *outage) judge(c gossiptest.StoreCall) (v gossiptest.StoreVerdict) {
+	if !c.IsWrite() {
+		return v
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.left--
 	if s.left == 0 {
-		s.isDown = true
-		s.key, s.late = key, apply
+		s.isDown, s.late = true, c
 	}
 	if s.isDown {
-		return errors.New("timeout")
+		v.Err = errors.New("timeout")
 	}
-	return apply()
+	return v
 }
 
-func (s *lateStore) isFailing() bool {
+func (s *outage) isFailing() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.isDown
 }
 
-func (s *lateStore) endOutage() {
+func (s *outage) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.isDown = false
 }
 
-// lostToLateWrite stores entries until the outage of s begins, optionally restarts the node, and stores the given number of
+// lostToLateWrite stores entries until the outage s begins, optionally restarts the node, and stores the given number of
 // further entries. Then the late write arrives. It returns how many acknowledged entries the next start lacks.
-func lostToLateWrite(t *testing.T, s *lateStore, restarts bool, further int) (lost int) {
+func lostToLateWrite(t *testing.T, s *outage, restarts bool, further int) (lost int) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := newDatabase(nil).Connect(nil, s.judge)
 		clock := nodetest.NewWallClock(0)
 		boot := func() (*gossip.Gossip, func() error) {
-			cfg := nodetest.PersistentConfig(net, 1, s)
+			cfg := nodetest.PersistentConfig(net, 1, store)
 			cfg.Clock = clock
 			return startStop(t, cfg)
 		}
@@ -94,21 +84,17 @@ func lostToLateWrite(t *testing.T, s *lateStore, restarts bool, further int) (lo
 
 		if restarts {
 			_ = stop() // The final write fails.
-			s.endOutage()
+			s.end()
 			g, stop = boot()
 		}
-		s.endOutage()
+		s.end()
 		for i := range further {
 			put(fmt.Sprint("kept:further", i), 300_000)
 		}
 		pass(cleanupTime)
 		_ = stop() // The outage may only begin here.
-		s.endOutage()
-		if s.late != nil {
-			if err := s.late(); err != nil {
-				t.Fatal(err)
-			}
-		}
+		s.end()
+		s.late.Apply()
 
 		s.left = -1
 		g, _ = boot()
@@ -128,11 +114,11 @@ func TestLateWrites(t *testing.T) {
 	for n, isReached := 1, true; isReached; n++ {
 		for _, restarts := range []bool{false, true} {
 			for _, further := range []int{0, 2} {
-				s := &lateStore{left: n}
+				s := &outage{left: n}
 				if lost := lostToLateWrite(t, s, restarts, further); lost > 0 {
-					t.Errorf("write %d, of %q, is late: %d entries lost, want 0; restart: %t, further entries: %d", n, s.key, lost, restarts, further)
+					t.Errorf("write %d, of %q, is late: %d entries lost, want 0; restart: %t, further entries: %d", n, s.late.Key, lost, restarts, further)
 				}
-				isReached = s.key != ""
+				isReached = s.late.Key != ""
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func TestStoredWriteOfNodeThatIsCutOff(t *testing.T) {
 		"Shutdown": (*grapevine.Node).Shutdown, "Stop": (*grapevine.Node).Stop, "Close": closeNode,
 	} {
 		t.Run(name, func(t *testing.T) {
-			for _, cutFor := range []time.Duration{time.Second, time.Minute} { // before and after the others count as failed
+			for _, cutFor := range []time.Duration{time.Second, time.Minute}[:sized(1, 2, 2)] { // before and after the others count as failed
 				gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 					c := startStoppingPods(s, stop)
 					c.Partition(0)
@@ -88,7 +88,7 @@ func TestShutdownWithoutLivingMembers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+			gossiptest.RunSeeds(t, sized(1, 1, 2), func(s *gossiptest.Sim) {
 				c := startStoppingPods(s, (*grapevine.Node).Shutdown)
 				prepare(s, c)
 				if err := c.Stop(0); !errors.Is(err, gossip.ErrTooFewPeers) {
@@ -114,7 +114,7 @@ func TestRemoveReportsWhatCloseDoesNot(t *testing.T) {
 // TestLastShutdownWithStoredWrites shuts all nodes down, in turn or together. No cluster goes on without their writes.
 func TestLastShutdownWithStoredWrites(t *testing.T) {
 	for _, gap := range []time.Duration{10 * time.Second, 0} {
-		gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+		gossiptest.RunSeeds(t, sized(1, 1, 2), func(s *gossiptest.Sim) {
 			c := startStoppingPods(s, (*grapevine.Node).Shutdown)
 			results := make(chan error, c.Len())
 			for i := range c.Len() {

@@ -1,13 +1,11 @@
 package persisttest
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -22,22 +20,26 @@ import (
 
 const indexKey, indexCopyKey, chunkPrefix = "gossip.infos", "gossip.infos.copy", "gossip.infos."
 
-// legacyStore returns a store of the first format, and advances the time to just after its last write.
-func legacyStore(t *testing.T) *countingStore {
+// legacyRows returns the contents of a store of the first format, and advances the time to just after its last write.
+func legacyRows(t *testing.T) map[string]string {
 	t.Helper()
 	data, err := os.ReadFile("testdata/store-0e286598.json")
 	nodetest.Must(t, err)
-	store := new(countingStore)
-	nodetest.Must(t, json.Unmarshal(data, &store.values))
+	var values map[string][]byte
+	nodetest.Must(t, json.Unmarshal(data, &values))
+	rows := make(map[string]string)
+	for key, value := range values {
+		rows[key] = string(value)
+	}
 	pass(35 * time.Hour)
-	return store
+	return rows
 }
 
-// wantLegacyEntries starts a node twice on what was a legacyStore, and checks its entries.
+// wantLegacyEntries starts a node twice on a store that began with legacyRows, and checks its entries.
 func wantLegacyEntries(t *testing.T, net *gossiptest.Network, store storage.Store) {
 	t.Helper()
 	for range 2 {
-		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
+		g, stop := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 1, store)))
 		nodetest.WaitCaughtUp(t, g)
 		wantInfo(t, g, "kept:live", "v")
 		wantInfo(t, g, "kept:imported", "backup")
@@ -51,11 +53,11 @@ func wantLegacyEntries(t *testing.T, net *gossiptest.Network, store storage.Stor
 func TestDamagedIndex(t *testing.T) {
 	for _, damaged := range [][]string{{indexKey}, {indexCopyKey}, {indexKey, indexCopyKey}} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			store := legacyStore(t)
+			rows := legacyRows(t)
 			for _, key := range damaged {
-				store.values[key] = []byte{}
+				rows[key] = ""
 			}
-			wantLegacyEntries(t, net, store)
+			wantLegacyEntries(t, net, storeWith(rows))
 		})
 	}
 }
@@ -64,7 +66,7 @@ func TestDamagedIndex(t *testing.T) {
 // are read, and fails the start that discovers this. The next start must still load all entries.
 func TestInterruptedIndexRecovery(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		disk := legacyStore(t)
+		disk := storeWith(legacyRows(t))
 		damaged := map[string]bool{indexKey: true, indexCopyKey: true}
 		interrupted := &gossipfake.Store{Base: disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
 			switch {
@@ -87,21 +89,22 @@ func TestInterruptedIndexRecovery(t *testing.T) {
 // that was deleted since. The node must not load them, and must delete them.
 func TestOrphanedChunksAreDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		store := legacyStore(t)
+		rows := legacyRows(t)
 		var index struct{ First, Next int }
-		nodetest.Must(t, json.Unmarshal(store.values[indexKey], &index))
+		nodetest.Must(t, json.Unmarshal([]byte(rows[indexKey]), &index))
 		first := index.First
-		for !bytes.Contains(store.values[fmt.Sprint(chunkPrefix, first)], []byte("kept:collected")) {
+		for !strings.Contains(rows[fmt.Sprint(chunkPrefix, first)], "kept:collected") {
 			first++
 		}
-		stale := store.values[fmt.Sprint(chunkPrefix, first)]
+		stale := rows[fmt.Sprint(chunkPrefix, first)]
 		for n := range 3 {
-			store.values[fmt.Sprint(chunkPrefix, index.Next+n)] = stale
+			rows[fmt.Sprint(chunkPrefix, index.Next+n)] = stale
 		}
+		store := storeWith(rows)
 		wantLegacyEntries(t, net, store)
 		wantInfo(t, start(t, nodetest.PersistentConfig(net, 1, store)), "kept:collected", "")
 		for n := range 3 {
-			if _, ok := store.values[fmt.Sprint(chunkPrefix, index.Next+n)]; ok {
+			if _, err := store.Get(t.Context(), fmt.Sprint(chunkPrefix, index.Next+n)); err == nil {
 				t.Errorf("chunk %d is still there", index.Next+n)
 			}
 		}
@@ -111,13 +114,13 @@ func TestOrphanedChunksAreDeleted(t *testing.T) {
 // TestDuplicateKeysInChunk loads chunks that contain each entry twice. A legacy chunk can have a descriptor twice.
 func TestDuplicateKeysInChunk(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		store := legacyStore(t)
-		for key, value := range store.values {
-			if header, infos, ok := bytes.Cut(value, []byte("\n")); ok && bytes.HasPrefix(header, []byte("grapevine infos")) {
-				store.values[key] = slices.Concat(header, []byte("\n"), infos, infos)
+		rows := legacyRows(t)
+		for key, value := range rows {
+			if header, infos, ok := strings.Cut(value, "\n"); ok && strings.HasPrefix(header, "grapevine infos") {
+				rows[key] = header + "\n" + infos + infos
 			}
 		}
-		wantLegacyEntries(t, net, store)
+		wantLegacyEntries(t, net, storeWith(rows))
 	})
 }
 
@@ -126,9 +129,9 @@ func TestDuplicateKeysInChunk(t *testing.T) {
 // three tombstones are still in its chunks, but only the recent one may be loaded.
 func TestOldStoreDoesNotReviveCollectedTombstones(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		store := legacyStore(t)
+		store := storeWith(legacyRows(t))
 		for run := range 2 { // the second run reads what the first has rewritten
-			g, stop := startStop(t, nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 1, store)))
+			g, stop := startStop(t, withSlowTimers(nodetest.PersistentConfig(net, 1, store)))
 			nodetest.WaitCaughtUp(t, g)
 			wantInfo(t, g, "kept:live", "v")
 			wantInfo(t, g, "kept:imported", "backup")
@@ -147,14 +150,14 @@ func TestOldStoreDoesNotReviveCollectedTombstones(t *testing.T) {
 // closes the index.
 func TestStaleRangeOfClosedIndex(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		store := legacyStore(t)
+		rows := legacyRows(t)
 		const distance = 100
 		for n := range distance {
-			if value, ok := store.values[fmt.Sprint(chunkPrefix, n)]; ok {
-				delete(store.values, fmt.Sprint(chunkPrefix, n))
-				store.values[fmt.Sprint(chunkPrefix, n+distance)] = value
+			if value, ok := rows[fmt.Sprint(chunkPrefix, n)]; ok {
+				delete(rows, fmt.Sprint(chunkPrefix, n))
+				rows[fmt.Sprint(chunkPrefix, n+distance)] = value
 			}
 		}
-		wantLegacyEntries(t, net, store)
+		wantLegacyEntries(t, net, storeWith(rows))
 	})
 }

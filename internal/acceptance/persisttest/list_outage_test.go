@@ -50,7 +50,7 @@ func TestListOutageErasesNothing(t *testing.T) {
 		failsAt  int   // the step of the first failover
 		recovery time.Duration
 	}{{0, 1, 2 * time.Minute}, {30, 14, 2 * time.Minute}, {85, 5, 2 * time.Minute}, {85, 25, 3 * time.Minute}} {
-		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+		runRow(t, fmt.Sprintf("%+v", c), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				store := &troubledStore{journalStore: newJournalStore()}
 				g := start(t, nodetest.PersistentConfig(net, 1, store))
@@ -88,7 +88,7 @@ func TestListOutageErasesNothing(t *testing.T) {
 
 // List fails, and a call waits during the shutdown. The larger number of changes makes a rewrite due.
 func TestShutdownDuringListOutage(t *testing.T) {
-	for _, n := range []int{1, 66000} {
+	for _, n := range sized([]int{1}, []int{1, 66000}, []int{1, 66000}) {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				store := &troubledStore{journalStore: newJournalStore()}

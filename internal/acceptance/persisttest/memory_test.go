@@ -3,7 +3,6 @@ package persisttest
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -85,10 +84,7 @@ func TestMemoryOfShortLivedKeys(t *testing.T) {
 	skipIfShort(t, "needs many writes")
 	full, stalled := volumeState{capacity: 1}, volumeState{putTime: 25 * time.Second}
 	cases := [][]volumeState{{full, stalled}, {full}, {stalled}}
-	if os.Getenv("GRAPEVINE_FULL") != "1" {
-		cases = cases[:1]
-	}
-	for _, faults := range cases {
+	for _, faults := range sized(cases[:1], cases[:1], cases) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			v := new(volume)
 			cfg := nodetest.PersistentConfig(net, 1, v)
@@ -101,7 +97,7 @@ func TestMemoryOfShortLivedKeys(t *testing.T) {
 			}
 			nodetest.MustDelete(t, g, numberedKey(0))
 			before, padding := heap.Live(), strings.Repeat("k", 200)
-			burst(t, g, 280_000, func(i int, opts *gossip.WriteOptions) error {
+			burst(t, g, sized(80_000, 80_000, 280_000), func(i int, opts *gossip.WriteOptions) error {
 				key := fmt.Sprint(numberedKey(10+i/2), padding)
 				if i%2 == 0 {
 					return g.Put(t.Context(), key, nil, opts)

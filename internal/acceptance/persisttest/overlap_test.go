@@ -101,6 +101,9 @@ func TestOverlapInCluster(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "bans" {
+				skipIfShort(t, "one case suffices")
+			}
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				p := &patient{t: t, net: net, store: &troubledStore{journalStore: newJournalStore()}, want: map[string]string{}}
 				w := &ward{p, tt.isDialOnly, map[gossip.NodeID]*nodetest.Process{}}

@@ -60,6 +60,7 @@ func (p *patient) start() {
 	if !p.keepsID {
 		cfg = nodetest.PersistentConfig(p.net, 1, p.store)
 	}
+	cfg = withSlowTimers(cfg)
 	cfg.Timers.TombstoneTTL, cfg.Limits.Tombstones = p.tombstoneTTL, p.tombstones
 	p.clock = nodetest.NewWallClock(0)
 	cfg.Clock = p.clock

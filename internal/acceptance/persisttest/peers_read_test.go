@@ -59,7 +59,7 @@ func TestFailedReadOfPeersIsRepeated(t *testing.T) {
 		{name: "only seed is the node", seeds: fixed("moved"), unreadable: 20 * time.Second},
 		{name: "seed is down", seeds: fixed("seed"), unreadable: 20 * time.Second},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runRow(t, tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				r := newRestart(t, net, fixed("seed"))
 				r.startBesideNewNode(tt.seeds, tt.unreadable, tt.isSlow)

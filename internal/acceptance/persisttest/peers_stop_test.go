@@ -42,7 +42,7 @@ func storesPeer(t *testing.T, store storage.Store, id gossip.NodeID) bool {
 // persisted enough peer addresses to form a cluster again without resolvers.
 func TestClusterReformsAfterEarlyStop(t *testing.T) {
 	for _, leaves := range []bool{false, true} {
-		t.Run(fmt.Sprint("leaves=", leaves), func(t *testing.T) {
+		runRow(t, fmt.Sprint("leaves=", leaves), func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				stores := make([]storage.Memory, 12)
 				var nodes []*gossip.Gossip
@@ -130,6 +130,7 @@ func TestStopStoresCurrentPeers(t *testing.T) {
 // TestStopStoresOtherMembers stops a node that has fewer links than the number of addresses it may persist. It must
 // fill the list with other members.
 func TestStopStoresOtherMembers(t *testing.T) {
+	skipIfShort(t, "starts thirty nodes")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		for id := gossip.NodeID(2); id <= 30; id++ {
 			start(t, config(net, id))
@@ -148,29 +149,22 @@ func TestStopStoresOtherMembers(t *testing.T) {
 	})
 }
 
-// slowPut is a Store whose first write of peer addresses takes two seconds and ignores its context.
-type slowPut struct {
-	storage.Memory
-	begun atomic.Bool
-}
-
-func (s *slowPut) Put(_ context.Context, key string, value []byte) error {
-	if key == peersKey && !s.begun.Swap(true) {
-		time.Sleep(2 * time.Second)
-	}
-	return s.Memory.Put(context.Background(), key, value)
-}
-
 // TestFinalPeersReplaceWriteInFlight stops a node during a slow write of peer addresses, after another peer has
 // joined. The Store must end up with the newer list.
 func TestFinalPeersReplaceWriteInFlight(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		store := new(slowPut)
+		var begun atomic.Bool
+		store := newDatabase(nil).Connect(nil, func(c gossiptest.StoreCall) gossiptest.StoreVerdict {
+			if c.Method == "Put" && c.Key == peersKey && !begun.Swap(true) {
+				return gossiptest.StoreVerdict{Stall: 2 * time.Second, IgnoresContext: true}
+			}
+			return gossiptest.StoreVerdict{}
+		})
 		cfg := config(net, 1)
 		cfg.Store = store
 		_, stop := nodetest.Run(t, cfg)
 		start(t, config(net, 2))
-		for !store.begun.Load() {
+		for !begun.Load() {
 			pass(100 * time.Millisecond)
 		}
 		start(t, config(net, 3))

@@ -162,7 +162,7 @@ func TestStoredPeersAreDialedOnlyWithoutSeeds(t *testing.T) {
 		{name: "failing resolver", resolvers: []resolver.Resolver{nodetest.FailingResolver}, first: true,
 			later: true},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runRow(t, tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				start(t, config(net, 1))
 				cfg := config(net, 2)
@@ -270,7 +270,7 @@ func TestUnreadableStoredPeersAreIgnored(t *testing.T) {
 		{name: "long address", value: `{"version":1,"peers":[{"address":"` + strings.Repeat("x",
 			300) + `"}]}`, want: "bad address"},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runRow(t, tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				store := new(storage.Memory)
 				if err := store.Put(t.Context(), peersKey, []byte(tt.value)); err != nil {
@@ -357,14 +357,6 @@ func TestPeersAreStoredRarely(t *testing.T) {
 	})
 }
 
-// wrongAddrTransport is a transport that advertises a wrong address.
-type wrongAddrTransport struct {
-	transport.Transport
-	addr transport.Addr
-}
-
-func (m wrongAddrTransport) Addr() transport.Addr { return m.addr }
-
 // TestOwnAddressIsNotStored checks that a node does not persist its own address when a peer advertises it.
 func TestOwnAddressIsNotStored(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -373,7 +365,7 @@ func TestOwnAddressIsNotStored(t *testing.T) {
 		cfg.Store = store
 		cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "n2"))}
 		other := config(net, 2)
-		other.Transport = wrongAddrTransport{other.Transport, cfg.Transport.Addr()}
+		other.Transport = nodetest.Advertising{Transport: other.Transport, As: cfg.Transport.Addr()}
 		other.Resolvers = nil
 		start(t, other)
 		g := start(t, cfg)
@@ -425,7 +417,7 @@ func TestStoreErrorsForPeersAreHarmless(t *testing.T) {
 		{name: "hangs", put: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, errors: 6},
 		{name: "panics", put: func(context.Context) error { panic("no disk") }, errors: 10},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runRow(t, tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				a := start(t, config(net, 1))
 				cfg := config(net, 2)

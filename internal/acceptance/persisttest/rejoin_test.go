@@ -163,7 +163,7 @@ func TestRestartWhileSeedIsDown(t *testing.T) {
 		{name: "copy with a name for itself", before: dns("db", "seed"), after: dns("staging", "moved"), joins: true, warns: true},
 		{name: "copy with its own address", after: fixed("moved"), joins: true, warns: true},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runRow(t, tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				orSeed := func(seeds []resolver.Resolver) []resolver.Resolver {
 					if seeds == nil {
@@ -390,15 +390,10 @@ func TestSeedsChangeWhileNodeRuns(t *testing.T) {
 	}
 }
 
-// copyOf returns what a crash would leave of the incarnation and the peers in store.
+// copyOf returns what a crash would leave of store.
 func copyOf(t *testing.T, store storage.Store) storage.Store {
 	t.Helper()
-	c := new(storage.Memory)
-	for key := range storedValues(t, store, "") {
-		value, err := store.Get(t.Context(), key)
-		nodetest.Must(t, errors.Join(err, c.Put(t.Context(), key, value)))
-	}
-	return c
+	return storeWith(storedValues(t, store, ""))
 }
 
 // TestRunBetweenTwoRestarts checks that a run in which the seeds are of no use changes nothing for the run after it.
@@ -443,7 +438,7 @@ func TestWarningAboutCopy(t *testing.T) {
 		{name: "list that lags", before: fixed("seed", "new"), after: fixed("new"), hasNewNode: true},
 		{name: "other member as the seed", before: fixed("seed"), after: fixed("peer")},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runRow(t, tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				r := newRestart(t, net, tt.before)
 				r.stop()

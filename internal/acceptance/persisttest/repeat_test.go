@@ -22,6 +22,7 @@ var manySegments = history{to: 500, key: distinctKeys, size: sizeOf(1)}
 // TestRepeatedWriteBehindIntactSegment loses the segment of a write, but not the next one. The node's last segment is then intact, so
 // only a List shows that a repetition of the write must not be confirmed yet.
 func TestRepeatedWriteBehindIntactSegment(t *testing.T) {
+	skipIfShort(t, "needs many writes")
 	version := time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		opts  gossip.WriteOptions
@@ -64,6 +65,7 @@ func TestRepeatedWriteBehindIntactSegment(t *testing.T) {
 
 // TestOrdinaryWritesRarelyList counts the calls of List for writes with Stored, each of which follows some other use of the node.
 func TestOrdinaryWritesRarelyList(t *testing.T) {
+	skipIfShort(t, "needs many writes")
 	// Each function prepares a use of g, and returns its step.
 	uses := map[string]func(t *testing.T, g *gossip.Gossip) func(key string){
 		"same value": func(t *testing.T, g *gossip.Gossip) func(string) {
@@ -111,12 +113,12 @@ func TestOrdinaryWritesRarelyList(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, KeepInfos %q", name, prefixes), func(t *testing.T) {
 				bubble(t, func(t *testing.T, net *gossiptest.Network) {
 					var lists atomic.Int64
-					cfg := nodetest.PersistentConfig(net, 1, hookedStore{newJournalStore(), func(method, _ string) error {
+					cfg := nodetest.PersistentConfig(net, 1, interceptSegments(newJournalStore(), func(method, _ string) error {
 						if method == "List" {
 							lists.Add(1)
 						}
 						return nil
-					}})
+					}))
 					cfg.KeepInfos = prefixes
 					g := start(t, cfg)
 					fill(t, g, manySegments, manySegments.to)

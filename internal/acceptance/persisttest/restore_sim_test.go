@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
@@ -33,7 +32,7 @@ func (h persistentHost) Run(ctx context.Context) error {
 // persisted entry, its writes must win, and a banned node must receive none of them.
 func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
 	skipIfShort(t, "runs many scenarios")
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, sized(2, 2, 10), func(s *gossiptest.Sim) {
 		const hosts, barred, rounds = 5, 4, 4
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) persistentHost {
 			cfg := h.Config()

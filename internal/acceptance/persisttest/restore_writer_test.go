@@ -86,7 +86,8 @@ func wantBackends(s *gossiptest.Sim, c *gossiptest.Cluster[*backend], entries in
 // TestSkipGoneAfterRestartOfAll checks that restored entries stay in the cluster, but out of a view with SkipGone, even if
 // their writer returns under its old ID.
 func TestSkipGoneAfterRestartOfAll(t *testing.T) {
-	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+	skipIfShort(t, "simulates a long period")
+	gossiptest.RunSeeds(t, sized(1, 1, 2), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, startBackend)
 		for i := range 3 {
 			register(s, c, i, fmt.Sprint("old-", i))
@@ -117,8 +118,8 @@ func TestSkipGoneAfterRestartInPartition(t *testing.T) {
 	for restorer := range 2 {
 		writer := 1 - restorer
 		for _, gone := range []int{restorer, writer} {
-			t.Run(fmt.Sprintf("%d restores, %d leaves", restorer, gone), func(t *testing.T) {
-				gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+			runRow(t, fmt.Sprintf("%d restores, %d leaves", restorer, gone), func(t *testing.T) {
+				gossiptest.RunSeeds(t, sized(1, 1, 2), func(s *gossiptest.Sim) {
 					c := gossiptest.NewCluster(s, 3, startBackend)
 					register(s, c, writer, "a")
 					wantBackends(s, c, 1, "a")
@@ -147,8 +148,9 @@ func TestSkipGoneAfterRestartInPartition(t *testing.T) {
 // TestKeepWhenCutOffAfterRestart restarts a node while it is cut off. It must keep the restored backends until it can find out
 // that one of them has gone. No event tells it, because no running node remembers that backend.
 func TestKeepWhenCutOffAfterRestart(t *testing.T) {
+	skipIfShort(t, "simulates a long period")
 	for restorer := range 2 {
-		gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+		gossiptest.RunSeeds(t, sized(1, 1, 2), func(s *gossiptest.Sim) {
 			c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *backend {
 				return startBackendWith(h, &gossip.ViewOptions[string]{SkipGone: true, KeepWhenCutOff: true})
 			})

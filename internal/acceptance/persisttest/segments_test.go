@@ -1,13 +1,10 @@
 package persisttest
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,88 +14,35 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// countingStore is an in-memory Store that counts the bytes written and records snapshots of what a crash would
-// leave on disk.
-type countingStore struct {
-	mu      sync.Mutex // guards what follows
-	values  map[string][]byte
-	written int                   // total bytes passed to Put
-	fail    func(key string) bool // reports whether Put should fail; may be nil
-	crashes []map[string][]byte   // a snapshot of values before each Delete
-}
-
-func (s *countingStore) Get(_ context.Context, key string) ([]byte, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	value, ok := s.values[key]
-	if !ok {
-		return nil, storage.ErrNotFound
-	}
-	return slices.Clone(value), nil
-}
-
-func (s *countingStore) Put(_ context.Context, key string, value []byte) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.fail != nil && s.fail(key) {
-		return errors.New("disk full")
-	}
-	if s.values == nil {
-		s.values = map[string][]byte{}
-	}
-	s.values[key] = slices.Clone(value)
-	s.written += len(value)
-	return nil
-}
-
-func (s *countingStore) Delete(_ context.Context, key string) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.crashes = append(s.crashes, maps.Clone(s.values))
-	delete(s.values, key)
-	return nil
-}
-
-func (s *countingStore) List(_ context.Context, prefix string) ([]string, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var keys []string
-	for key := range s.values {
-		if strings.HasPrefix(key, prefix) {
-			keys = append(keys, key)
-		}
-	}
-	slices.Sort(keys)
-	return keys, nil
-}
-
 // TestWriteAmplificationIsBounded makes small, frequent changes on a node that persists 20 MB. Each change may cost
 // at most twice its size plus 4 KiB, and the number of segments must stay small.
 func TestWriteAmplificationIsBounded(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	for _, tt := range []struct{ size, keys int }{{10, 600}, {20_000, 600}, {20_000, 25}, {20_000, 12}} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			var store countingStore
-			g := start(t, nodetest.PersistentConfig(net, 1, &store))
+			db := newDatabase(nil)
+			store := db.Connect(nil, nil)
+			g := start(t, nodetest.PersistentConfig(net, 1, store))
 			nodetest.WaitCaughtUp(t, g)
 			const large, changes = 20, 600
 			for i := range large {
 				mustAdd(t, g, fmt.Sprint("kept:large:", i), strings.Repeat(".", 1_000_000))
 			}
 			pass(2 * time.Second)
-			store.written = 0
+			before := db.Stats().BytesWritten
 			for i := range changes {
 				mustAdd(t, g, fmt.Sprint("kept:", i%tt.keys), fmt.Sprint(i, strings.Repeat(".", tt.size)))
 				pass(2 * time.Second)
 			}
-			if most := changes * (2*tt.size + 4<<10); store.written > most {
+			written := int(db.Stats().BytesWritten - before)
+			if most := changes * (2*tt.size + 4<<10); written > most {
 				t.Errorf("%d changes of %d bytes to %d keys write %d bytes, want at most %d",
-					changes, tt.size, tt.keys, store.written, most)
+					changes, tt.size, tt.keys, written, most)
 			}
 			pass(cleanupTime)
-			if most := large + 64 + changes*tt.size>>18 + 10; len(store.values) > most {
+			if most := large + 64 + changes*tt.size>>18 + 10; db.Stats().Keys > most {
 				t.Errorf("after %d changes of %d bytes to %d keys, the store has %d values, want at most %d",
-					changes, tt.size, tt.keys, len(store.values), most)
+					changes, tt.size, tt.keys, db.Stats().Keys, most)
 			}
 		})
 	}
@@ -108,13 +52,15 @@ func TestWriteAmplificationIsBounded(t *testing.T) {
 // No persisted entry may be lost, and an expired entry must stay expired even though the clock was set back.
 func TestCrashWhileMergingSegments(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var store countingStore
-		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, &store))
+		db := newDatabase(nil)
+		var crashes []map[string]string
+		store := dumpingBeforeDeletes(db, &crashes)
+		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
 		nodetest.WaitCaughtUp(t, g)
 		nodetest.Must(t, g.AddInfo("kept:short", []byte("v"), 10*time.Second))
 		const changes = 70
-		wantAfterCrash := func(values map[string][]byte, last int) {
-			cfg := nodetest.PersistentConfig(gossiptest.NewNetwork(nil, nil), 1, &countingStore{values: values})
+		wantAfterCrash := func(values map[string]string, last int) {
+			cfg := nodetest.PersistentConfig(gossiptest.NewNetwork(nil, nil), 1, storeWith(values))
 			cfg.Clock = nodetest.NewWallClock(-time.Hour)
 			g, stop := startStop(t, cfg)
 			if got, want := nodetest.CountInfos(g, "kept:"), last+2; got != want {
@@ -130,16 +76,16 @@ func TestCrashWhileMergingSegments(t *testing.T) {
 			nodetest.Must(t, g.WaitStored(t.Context()))
 			pass(500 * time.Millisecond)
 			if i > 55 {
-				store.crashes = nil
-				wantAfterCrash(maps.Clone(store.values), i)
+				crashes = nil
+				wantAfterCrash(db.Dump(), i)
 			}
 		}
 		pass(cleanupTime)
 		mustStop(t, stop)
-		if len(store.crashes) < 10 {
-			t.Errorf("%d segments were deleted, want at least 10", len(store.crashes))
+		if len(crashes) < 10 {
+			t.Errorf("%d segments were deleted, want at least 10", len(crashes))
 		}
-		for _, values := range store.crashes {
+		for _, values := range crashes {
 			wantAfterCrash(values, changes-1)
 		}
 	})
@@ -150,14 +96,16 @@ func TestCrashWhileMergingSegments(t *testing.T) {
 func TestTombstonesKeepAgingInMergedSegments(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var store countingStore
+		db := newDatabase(nil)
+		var crashes []map[string]string
+		store := dumpingBeforeDeletes(db, &crashes)
 		const retention = 24 * time.Hour
-		configure := func(s *countingStore) gossip.Config {
-			cfg := nodetest.WithSlowTimers(nodetest.PersistentConfig(net, 1, s))
+		configure := func(s storage.Store) gossip.Config {
+			cfg := withSlowTimers(nodetest.PersistentConfig(net, 1, s))
 			cfg.Timers.TombstoneTTL = retention / 30
 			return cfg
 		}
-		g, stop := startStop(t, configure(&store))
+		g, stop := startStop(t, configure(store))
 		nodetest.WaitCaughtUp(t, g)
 		began := time.Now()
 		const deletions = 50
@@ -170,17 +118,17 @@ func TestTombstonesKeepAgingInMergedSegments(t *testing.T) {
 			pass(16 * time.Minute)
 		}
 		mustStop(t, stop)
-		if len(store.crashes) == 0 {
+		if len(crashes) == 0 {
 			t.Fatal("the node merged no segments")
 		}
-		for i, values := range store.crashes {
-			g, stop := startStop(t, configure(&countingStore{values: values}))
+		for i, values := range crashes {
+			g, stop := startStop(t, configure(storeWith(values)))
 			if n := g.Status().Deletions; n < deletions {
 				t.Errorf("after a crash at step %d, the node has %d tombstones, want %d", i, n, deletions)
 			}
 			mustStop(t, stop)
 		}
-		g = start(t, configure(&store))
+		g = start(t, configure(store))
 		pass(time.Hour)
 		if n := g.Status().Deletions; n < deletions {
 			t.Errorf("after 17 hours, the node has %d tombstones, want %d", n, deletions)
@@ -197,27 +145,29 @@ func TestTombstonesKeepAgingInMergedSegments(t *testing.T) {
 func TestLostSegmentIsWrittenAgain(t *testing.T) {
 	for _, fails := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			var store countingStore
-			g, stop := startStop(t, nodetest.PersistentConfig(net, 1, &store))
+			var failsOnce atomic.Bool
+			store := interceptSegments(new(storage.Memory), func(method, _ string) error {
+				if method == "Put" && failsOnce.Swap(false) {
+					return errors.New("disk full")
+				}
+				return nil
+			})
+			g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
 			nodetest.WaitCaughtUp(t, g)
 			const changes = 100
 			for i := range changes {
 				mustAdd(t, g, fmt.Sprint("kept:", i), "v")
 				pass(2 * time.Second)
 				if i == 10 {
-					delete(store.values, segmentWith(t, &store, "kept:5"))
-					isFirst := true
-					store.fail = func(key string) bool {
-						defer func() { isFirst = isFirst && !isSegment(key) }()
-						return fails && isFirst && isSegment(key)
-					}
+					nodetest.Must(t, store.Delete(t.Context(), segmentWith(t, store, "kept:5")))
+					failsOnce.Store(fails)
 				}
 			}
 			mustStop(t, stop)
 			if n := g.Stats().StoreErrors; n == 0 || n > 2 {
 				t.Errorf("%d store errors, want one, and at most one more if a write fails: %t", n, fails)
 			}
-			cfg := nodetest.PersistentConfig(net, 1, &store)
+			cfg := nodetest.PersistentConfig(net, 1, store)
 			log := nodetest.RecordLog(&cfg)
 			if n := nodetest.CountInfos(start(t, cfg), "kept:"); n != changes || log.Count("skipped unreadable persisted entries") > 0 {
 				t.Errorf("after a restart, the node has %d entries, want %d. Its log:\n%s", n, changes, log)
@@ -230,17 +180,17 @@ func TestLostSegmentIsWrittenAgain(t *testing.T) {
 // retry. No segment with the large values may outlast the next checkpoint.
 func TestFailedWriteLeavesNoStaleSegments(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var store countingStore
-		g := start(t, nodetest.PersistentConfig(net, 1, &store))
+		var untilFailure atomic.Int64
+		store := interceptSegments(new(storage.Memory), func(method, _ string) error {
+			if method == "Put" && untilFailure.Add(-1) == 0 {
+				return errors.New("disk full")
+			}
+			return nil
+		})
+		g := start(t, nodetest.PersistentConfig(net, 1, store))
 		nodetest.WaitCaughtUp(t, g)
 		pass(5 * time.Second)
-		puts := 0
-		store.fail = func(key string) bool {
-			if isSegment(key) {
-				puts++
-			}
-			return isSegment(key) && puts == 4
-		}
+		untilFailure.Store(4)
 		for i := range 5 {
 			mustAdd(t, g, fmt.Sprint("kept:", i), strings.Repeat(".", 900_000))
 		}
@@ -252,7 +202,7 @@ func TestFailedWriteLeavesNoStaleSegments(t *testing.T) {
 		if n := g.Stats().StoreErrors; n != 1 {
 			t.Errorf("%d writes have failed, want 1", n)
 		}
-		for key, value := range store.values {
+		for key, value := range storedValues(t, store, "") {
 			if len(value) > 10_000 {
 				t.Errorf("the store has %d bytes under %s", len(value), key)
 			}
@@ -265,9 +215,10 @@ func TestFailedWriteLeavesNoStaleSegments(t *testing.T) {
 func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 	skipIfShort(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var store countingStore
+		db := newDatabase(nil)
+		store := db.Connect(nil, nil)
 		begin := func() (*gossip.Gossip, func() error) {
-			cfg := nodetest.PersistentConfig(net, 1, &store)
+			cfg := nodetest.PersistentConfig(net, 1, store)
 			cfg.Limits.Infos = 40
 			return startStop(t, cfg)
 		}
@@ -286,10 +237,7 @@ func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 		}
 		pass(cleanupTime)
 		mustStop(t, stop)
-		size := 0
-		for _, value := range store.values {
-			size += len(value)
-		}
+		size := db.Stats().Bytes
 		if holds := keys * length; size > 3*(holds+1<<20) {
 			t.Errorf("the Store has %d bytes in the end, for %d that the node holds", size, holds)
 		}
@@ -300,8 +248,9 @@ func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
 // of the Store. Only the tombstones that the node still has may be written.
 func TestPersistedTombstonesAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var store countingStore
-		cfg := nodetest.PersistentConfig(net, 1, &store)
+		db := newDatabase(nil)
+		store := db.Connect(nil, nil)
+		cfg := nodetest.PersistentConfig(net, 1, store)
 		cfg.Limits.Infos = 40
 		g, stop := startStop(t, cfg)
 		pass(time.Second) // a key that is live at the start would leave an exposed tombstone
@@ -310,11 +259,11 @@ func TestPersistedTombstonesAreBounded(t *testing.T) {
 			nodetest.MustDelete(t, g, fmt.Sprint("kept:", i))
 		}
 		pass(5 * time.Second)
-		clear(store.values)
+		db.Restore(nil)
 		mustStop(t, stop)
 		deletions := 0
-		for _, value := range store.values {
-			deletions += strings.Count(string(value), "kept:")
+		for _, value := range db.Dump() {
+			deletions += strings.Count(value, "kept:")
 		}
 		if deletions != 50 {
 			t.Errorf("the Store has %d tombstones, want 50, which is Limits.Infos and a quarter", deletions)

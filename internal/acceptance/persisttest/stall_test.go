@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 // within returns a context that ends after d.
@@ -22,8 +23,8 @@ func within(t *testing.T, d time.Duration) context.Context {
 }
 
 // stallingStore returns a store whose calls of the given method block from the time that stall is closed until thaw is.
-func stallingStore(method string, stall, thaw <-chan struct{}) hookedStore {
-	return hookedStore{newJournalStore(), func(called, _ string) error {
+func stallingStore(method string, stall, thaw <-chan struct{}) storage.Store {
+	return interceptSegments(newJournalStore(), func(called, _ string) error {
 		select {
 		case <-stall:
 			if called == method {
@@ -32,7 +33,7 @@ func stallingStore(method string, stall, thaw <-chan struct{}) hookedStore {
 		default:
 		}
 		return nil
-	}}
+	})
 }
 
 // TestStalledStoreIsAnError blocks each method that a write needs. The status, the log, the counter, the page and the error of a wait
@@ -111,10 +112,10 @@ func TestStalledDeleteIsReported(t *testing.T) {
 func TestSlowWriteIsNoError(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		delay := time.Duration(0)
-		g := start(t, nodetest.PersistentConfig(net, 1, hookedStore{newJournalStore(), func(string, string) error {
+		g := start(t, nodetest.PersistentConfig(net, 1, interceptSegments(newJournalStore(), func(string, string) error {
 			time.Sleep(delay)
 			return nil
-		}}))
+		})))
 		delay = 29 * time.Second
 		nodetest.Must(t, g.Put(t.Context(), "kept:k", nil, &gossip.WriteOptions{Stored: true}))
 		delay = 0

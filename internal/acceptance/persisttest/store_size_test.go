@@ -3,7 +3,6 @@ package persisttest
 import (
 	"context"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
@@ -64,9 +63,7 @@ func TestPeakSizeOfDirectory(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
-				if os.Getenv("GRAPEVINE_FULL") != "1" {
-					tt.seconds /= 8
-				}
+				tt.seconds /= sized(16, 16, 1)
 				v := new(volume)
 				g := start(t, nodetest.PersistentConfig(net, 1, v.local()))
 				for i := range tt.keys {
@@ -100,7 +97,7 @@ func TestWritesToNearlyFullDirectory(t *testing.T) {
 				g, _ := startFilled(t, nodetest.PersistentConfig(net, 1, v.local()), count, size)
 				v.set(volumeState{capacity: count * size * 100 / tt.percent})
 				defer keepWriting(time.Second/time.Duration(tt.rate), func(i int) { putSized(t, g, numberedKey(i*611%count), size, nil) })()
-				for range min(300, 4000/tt.rate) {
+				for range min(300, 4000/tt.rate) / sized(3, 3, 1) {
 					if waited := timeStored(t, g); waited > 5*time.Second {
 						t.Fatalf("a write with Stored has waited for %v, want at most 5s", waited)
 					}
@@ -150,7 +147,7 @@ func TestShortRuns(t *testing.T) {
 	}{
 		{name: "database", most: 8},
 		{name: "database, Stored", isAwaited: true, most: 8},
-		{name: "distant database with other entries", others: 60, callTime: 100 * time.Millisecond, most: 30},
+		{name: "distant database with other entries", others: sized(25, 25, 60), callTime: 100 * time.Millisecond, most: 30},
 		{name: "directory", isLocal: true, most: 3},
 		{name: "directory with other entries", isLocal: true, others: 30, most: 8},
 		{name: "directory with other entries, Stored and exit", isLocal: true, isAwaited: true, crashes: true, others: 30, most: 20},
@@ -164,6 +161,9 @@ func TestShortRuns(t *testing.T) {
 				}
 				if tt.others > 0 {
 					runs, size = 110, 300_000
+				}
+				if !sized(false, false, true) {
+					runs = min(runs, tt.most*1e6/size*11/10) // just enough to exceed the limit if the node never deletes
 				}
 				_, stop := startFilled(t, nodetest.PersistentConfig(net, 1, store), tt.others, 50_000)
 				mustStop(t, stop)

@@ -179,7 +179,7 @@ func TestNodeJoinsOnlyOnceStoreWorks(t *testing.T) {
 		cfg := config(net, 2)
 		puts := 0
 		cfg.Store = refusing(new(storage.Memory), func(op, key string) bool {
-			if op != "put" || !strings.HasPrefix(key, selfPrefix) {
+			if op != "Put" || !strings.HasPrefix(key, selfPrefix) {
 				return false
 			}
 			puts++

@@ -37,8 +37,8 @@ func onPod(s *gossiptest.Sim, c *gossiptest.Cluster[*grapevine.Node], i int, f f
 func TestScaleDownThenPowerLoss(t *testing.T) {
 	for _, pods := range []int{2, 4} {
 		for _, storeDelay := range []time.Duration{0, 50 * time.Millisecond} {
-			t.Run(fmt.Sprintf("%d pods, %v per call", pods, storeDelay), func(t *testing.T) {
-				gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) { scaleDownThenPowerLoss(s, pods, storeDelay) })
+			runRow(t, fmt.Sprintf("%d pods, %v per call", pods, storeDelay), func(t *testing.T) {
+				gossiptest.RunSeeds(t, sized(1, 1, 3), func(s *gossiptest.Sim) { scaleDownThenPowerLoss(s, pods, storeDelay) })
 			})
 		}
 	}
@@ -87,8 +87,8 @@ func scaleDownThenPowerLoss(s *gossiptest.Sim, pods int, storeDelay time.Duratio
 // its writes once the store has recovered. In a large scale-down, a delay would keep other nodes from finding a successor.
 func TestSuccessorWithBadStore(t *testing.T) {
 	for _, bad := range []fault.Fault{{Kind: fault.StoreSlow, Amount: 20}, {Kind: fault.StoreError}} {
-		t.Run(bad.Kind.String(), func(t *testing.T) {
-			gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+		runRow(t, bad.Kind.String(), func(t *testing.T) {
+			gossiptest.RunSeeds(t, sized(1, 1, 3), func(s *gossiptest.Sim) {
 				c := gossiptest.NewCluster(s, 2, startPod)
 				s.RunFor(time.Minute)
 				bad.At, bad.For, bad.Nodes = s.Now(), 10*time.Second, []int{0}

@@ -100,10 +100,7 @@ func (v *volume) Delete(ctx context.Context, key string) error {
 func (v *volume) afterCrash(t *testing.T) *gossip.Gossip {
 	t.Helper()
 	v.mu.Lock()
-	left := new(storage.Memory)
-	for key, value := range storedValues(t, &v.Memory, "") {
-		nodetest.Must(t, left.Put(t.Context(), key, []byte(value)))
-	}
+	left := copyOf(t, &v.Memory)
 	v.mu.Unlock()
 	return start(t, nodetest.PersistentConfig(gossiptest.NewNetwork(nil, nil), 1, left))
 }

@@ -3,7 +3,6 @@ package persisttest
 import (
 	"context"
 	"fmt"
-	"maps"
 	"strconv"
 	"testing"
 	"time"
@@ -17,6 +16,7 @@ import (
 // TestEntriesArePersistedOnce measures a node's writes to its Store. A burst must persist each entry once, and a
 // later change must cost about one Put.
 func TestEntriesArePersistedOnce(t *testing.T) {
+	skipIfShort(t, "needs many writes")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		puts, size := 0, 0
@@ -53,7 +53,7 @@ func TestEntriesArePersistedOnce(t *testing.T) {
 // two seconds of updates.
 func TestFrequentlyUpdatedEntryIsPersisted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var disk countingStore
+		var disk storage.Memory
 		store := &gossipfake.Store{Base: &disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
 			time.Sleep(30 * time.Millisecond)
 			return disk.Put(ctx, key, value)
@@ -65,7 +65,7 @@ func TestFrequentlyUpdatedEntryIsPersisted(t *testing.T) {
 			mustAdd(t, g, "kept:k", strconv.Itoa(i))
 			pass(pause)
 		}
-		crashed := &countingStore{values: maps.Clone(disk.values)}
+		crashed := copyOf(t, &disk)
 		mustStop(t, stop)
 		value, err := start(t, nodetest.PersistentConfig(net, 1, crashed)).GetInfo("kept:k")
 		n, _ := strconv.Atoi(string(value))
