@@ -67,6 +67,7 @@ func runFor(t *testing.T, warmUp time.Duration, n int, scenario func(c *cluster)
 				TombstoneTTL: day, Ping: hour / 3, Resolve: hour / 3, Sentinel: day, ClusterID: day,
 			}
 			cfg.Logger = c.logs[h.Index()].Logger(slog.LevelWarn)
+			cfg.Store = h.Store()
 			for _, o := range options {
 				o(h.Index(), &cfg)
 			}
