@@ -35,6 +35,7 @@ const victimCount = 30
 func newOverlap(w *world, k kind) *overlap {
 	o := &overlap{world: w, kind: k, r: w.Rand(), victims: make(chan string, victimCount), tally: tally{overlaps: 1}}
 	o.writing, o.stopWriters = context.WithCancel(w.Context())
+	w.AllowNoEffect() // a random pause may strike a process that has stopped
 	w.db.Latency = pick(o.r, time.Millisecond, time.Millisecond, 5*time.Millisecond, 40*time.Millisecond)
 	w.connect(k.topology)
 
