@@ -287,6 +287,9 @@ func TestRepairThatCannotFinishChangesNothing(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			runRepair(t, 4, func(c *cluster) {
 				c.spoil(1)
+				if tt.text == "" {
+					c.AllowNoEffect() // no member is to blame
+				}
 				tt.fault.Nodes, tt.fault.For = []int{3}, time.Minute
 				c.inject(tt.fault)
 				err := c.repair(0, spoiled, "right", tt.timeout)
