@@ -49,7 +49,7 @@ type DatabaseStats struct {
 	Keys  int // the number of keys now
 	Bytes int // the total size of the values now, which is what [Database.SetCapacity] limits
 
-	Gets, Puts, Deletes, Lists int
+	Gets, Puts, Deletes, Lists int // the number of calls of each method
 
 	BytesRead    int64 // the total size of the values that Get has found, and of the keys that List has found
 	BytesWritten int64 // the total size of the values of Put, including those that did not fit

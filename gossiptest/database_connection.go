@@ -30,7 +30,7 @@ func (c StoreCall) IsWrite() bool { return c.Method == "Put" || c.Method == "Del
 
 // Apply gives a write its effect immediately, unless the database is too full for it. It does nothing for a read. A rule that calls
 // Apply and then sets [StoreVerdict.Err] makes a write fail after its effect. The test may also keep c and apply it at any later
-// time, even after the process has ended.
+// time, even after the process has stopped.
 func (c StoreCall) Apply() {
 	if c.IsWrite() {
 		c.db.execute(c)
@@ -43,24 +43,24 @@ type StoreVerdict struct {
 	Err error
 
 	// Late, if positive, makes the call fail too. A write then takes effect this long after the verdict, even if its
-	// context or its process has ended.
+	// context is done or its process has stopped.
 	Late time.Duration
 
-	// Stall delays the request. If the context or the process ends meanwhile, the call fails without an effect.
+	// Stall delays the request. If the context is done or the process stops meanwhile, the call fails without an effect.
 	Stall time.Duration
 
-	// Hang stalls the request until the context or the process ends, as on a dead connection.
+	// Hang stalls the request until the context is done or the process stops, as on a dead connection.
 	Hang bool
 
-	// IgnoresContext makes the call go on when its context ends, as in a faulty driver. Together with Hang, it blocks the call
-	// until the process ends, and so forever on a connection without a host.
+	// IgnoresContext makes the call go on when its context is done, as in a faulty driver. Together with Hang, it blocks the call
+	// until the process stops, and so forever on a connection without a host.
 	IgnoresContext bool
 
 	// MaxKeys, if not zero, makes a List return only that many keys, like a store that reads only the first page of a
 	// response. A negative value means no keys.
 	MaxKeys int
 
-	// Done, if not nil, is called with the error of the call just before the call returns, unless the process has ended.
+	// Done, if not nil, is called with the error of the call just before the call returns, unless the process has stopped.
 	Done func(err error)
 }
 
@@ -69,9 +69,9 @@ var errLateCall = errors.New("the simulated database has not answered in time")
 // Connect returns a new connection to the database, for the process that runs on h. The connection keeps the contract of
 // [storage.Store], unless a rule or [Database.FailOver] breaks it. All connections see the same keys.
 //
-// The connection ends with the process: its calls then fail, and those that have not reached the database have no effect. The
+// The connection closes when the process stops: its calls then fail, and those that have not reached the database have no effect. The
 // seed decides the duration of each call. The faults StoreSlow, StoreError and Pause of the host affect the connection. StoreTorn,
-// StoreLost and Wipe do not, because the values are not on the host's disk. Without a [Sim], pass nil for h. Such a connection never ends.
+// StoreLost and Wipe do not, because the values are not on the host's disk. Without a [Sim], pass nil for h. Such a connection never closes.
 //
 // If rule is not nil, it sees each call as it begins, and decides what happens to it:
 //
@@ -158,7 +158,7 @@ func (c *connection) call(ctx context.Context, call StoreCall) storeResponse {
 	return r
 }
 
-// judge returns the verdict of the rule. It fails instead if the context or the process has ended.
+// judge returns the verdict of the rule. It fails instead if the context is done or the process has stopped.
 func (c *connection) judge(ctx context.Context, name string, call StoreCall) (StoreVerdict, error) {
 	if err := ctx.Err(); err != nil || c.rule == nil {
 		return StoreVerdict{}, err

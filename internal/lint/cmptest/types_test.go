@@ -35,6 +35,7 @@ var notValues = map[string]string{
 	"gossip.Key":                "holds the functions of a codec",
 	"calls.Method":              "holds the functions of two codecs",
 	"events.Topic":              "holds the functions of a codec",
+	"gossiptest.StoreCall":      "refers to the database to which it can be applied",
 	"memberlist.Memberlist":     "is a running member, which embeds a type of another module",
 	"conformance.ClockCase":     "holds a test function",
 	"conformance.ResolverCase":  "holds a test function",

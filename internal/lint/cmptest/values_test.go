@@ -326,6 +326,7 @@ var withErrors = map[string]func(t *testing.T) any{
 		l.Close()
 		return l.Stats()
 	},
+	"gossiptest.StoreVerdict.Err": func(*testing.T) any { return gossiptest.StoreVerdict{Err: errDisk} },
 	"search.Failure.Err": func(t *testing.T) any {
 		return search.SeedsOf(func(uint64) search.Schedule { return search.Schedule{} }, 1, 1).Failures[0]
 	},
@@ -333,7 +334,9 @@ var withErrors = map[string]func(t *testing.T) any{
 
 // arbitraryErrors lists the fields of withErrors that can hold an error of any type, for which go-cmp needs InfoOptions or
 // cmpopts.EquateErrors. Wrapping the error would break programs that use == or a type assertion on the field.
-var arbitraryErrors = []string{"gossip.Status.StoreError", "gossip.RefusedEntry.Err", "ratelimit.Stats.Err", "search.Failure.Err"}
+var arbitraryErrors = []string{
+	"gossip.Status.StoreError", "gossip.RefusedEntry.Err", "gossiptest.StoreVerdict.Err", "ratelimit.Stats.Err", "search.Failure.Err",
+}
 
 // undecodable returns a node, and a family of keys whose member "a" has a value that cannot be decoded.
 func undecodable(t *testing.T) (*gossiptest.Node, gossip.Key[int]) {
