@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
@@ -79,7 +80,7 @@ func TestStalledDirDoesNotHangTheEnd(t *testing.T) {
 }
 
 func TestStalledReadDoesNotHangStart(t *testing.T) {
-	nodetest.SkipIfShort(t, "the deadline of Start is in real time")
+	shortrun.Skip(t, "the deadline of Start is in real time")
 	t.Parallel()
 	dir := t.TempDir()
 	defer stall(t, dir, "key-gossip.incarnation")()
@@ -93,7 +94,7 @@ func TestStalledReadDoesNotHangStart(t *testing.T) {
 
 // TestStalledOpenDoesNotHangStart lets a lease on the lock file block filestore.Open in the kernel.
 func TestStalledOpenDoesNotHangStart(t *testing.T) {
-	nodetest.SkipIfShort(t, "waits five seconds of real time")
+	shortrun.Skip(t, "waits five seconds of real time")
 	t.Parallel()
 	dir := t.TempDir()
 	lock, err := os.Create(filepath.Join(dir, "lock"))

@@ -20,6 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -322,7 +323,7 @@ func TestRestartWithSameDir(t *testing.T) {
 }
 
 func TestLinksNoGRPC(t *testing.T) {
-	nodetest.SkipIfShort(t, "runs the go command")
+	shortrun.Skip(t, "runs the go command")
 	out, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil || !strings.Contains(string(out), "streamtransport") {
 		t.Fatalf("go list: %v\n%s", err, out)

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -290,7 +291,7 @@ func TestAnnounce(t *testing.T) {
 }
 
 func TestAnnounceOverHours(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates hours")
+	shortrun.Skip(t, "simulates hours")
 	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfgA, cfgB := nodetest.ConfigWithResolver(net, 1), nodetest.ConfigWithResolver(net, 2)
 		a, b := nodetest.Start(t, cfgA), nodetest.Start(t, cfgB)
@@ -369,7 +370,7 @@ func TestAnnouncedUsersCostLittle(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") != "" {
 		users = 50_000
 	}
-	nodetest.SkipIfShort(t, "simulates an hour and a half")
+	shortrun.Skip(t, "simulates an hour and a half")
 	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var nodes []*gossip.Gossip
 		for id := range gossip.NodeID(3) {

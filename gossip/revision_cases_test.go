@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A revisionStage is a cluster of three nodes that persist the key "k". Node 2 is the reader. By its ID, it loses
@@ -460,7 +461,7 @@ func TestRevisionCases(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if i%8 != 0 {
-				nodetest.SkipIfShort(t, "the short run takes a sample of the cases")
+				shortrun.Skip(t, "the short run takes a sample of the cases")
 			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				e := &revisionStage{Sim: s, Cluster: gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *gossip.Gossip {

@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -241,7 +242,7 @@ func TestViewUpdateAtLimit(t *testing.T) {
 
 // TestViewKeepsNoDeletedValues reads and deletes large values one at a time. The view must not retain their memory.
 func TestViewKeepsNoDeletedValues(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		key := gossip.NewKey("large", gossip.JSON[string](), nil)

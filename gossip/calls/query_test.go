@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // slowMembers is a Querier whose member i answers after i seconds. Its last member has failed.
@@ -158,7 +159,7 @@ func TestQuerySaysWhoDidNotAnswer(t *testing.T) {
 
 // The network counts the bytes, so the figures include the gossip that happens during the query.
 func TestQueryCostIsLinear(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	perMember := map[int]uint64{}
 	for _, size := range []int{10, 40} {
 		simulate(t, func(s *gossiptest.Sim) {

@@ -12,12 +12,13 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // TestCostUnderChurn replaces one of three pods after the other, and every fourth crashes. Each pod adds once. The test
 // reports what a counter adds to a join, compared with the same churn without a counter.
 func TestCostUnderChurn(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	t.Setenv("GOSSIPTEST_CHECK", "none")
 	const pods, perPeriod, interval = 40, 10, 10 * time.Second
 

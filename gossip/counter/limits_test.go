@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // capacityLimits are the limits that have a reserve of capacity, each set low enough for a test to reach it.
@@ -143,7 +144,7 @@ func TestRefusedAdditionsWaitForCapacity(t *testing.T) {
 }
 
 func TestEveryCounterGetsItsTurn(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	for name, limit := range map[string]func(*gossip.Config){
 		"WriteRate": func(cfg *gossip.Config) { cfg.Limits.WriteRate = 80 },
 		"Commands":  func(cfg *gossip.Config) { cfg.Limits.Commands = 4 },

@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A oneKeyCache is a cache that can hold the key "user:7".
@@ -34,7 +35,7 @@ func TestExampleCacheDoesNotStayStale(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if !tt.restarts {
-				nodetest.SkipIfShort(t, "long simulation")
+				shortrun.Skip(t, "long simulation")
 			}
 			gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 				c := newCluster(s, 2, nil)

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -46,7 +47,7 @@ func publishRandom(ctx context.Context, t *testing.T, g *gossip.Gossip, random *
 // The events are far enough apart that no two share a frame. The count includes everything that the nodes send
 // meanwhile: heads, adverts and heartbeats.
 func TestBytesPerReceiver(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	const nodes, warmUp, measured, limit = 32, 20, 300, 400
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, nodes, func(cfg *gossip.Config) {
@@ -109,7 +110,7 @@ type footprint struct {
 // TestDay publishes 100 events per second, and compares the cluster after an hour and after a day. Without
 // GRAPEVINE_FULL, the rings are smaller and the times are 10 seconds and 2 minutes.
 func TestDay(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	early, late, opts := 10*time.Second, 2*time.Minute, &events.Options{Capacity: 128}
 	if isFull() {
 		early, late, opts = time.Hour, 24*time.Hour, nil

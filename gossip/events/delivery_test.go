@@ -15,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // scenario runs body on a cluster of three nodes. By convention, node 0 publishes and node 1 subscribes.
@@ -66,7 +66,7 @@ func TestSlowSubscriberSeesEveryEvent(t *testing.T) {
 }
 
 func TestBurstLosesNothing(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {
 		r := subscribe(s, c.App(1), nil).read(0)
 		start := s.Now()
@@ -96,7 +96,7 @@ func TestSubscribeOmitsEarlierEvents(t *testing.T) {
 
 // A node that subscribes while it cannot reach the cluster must tell earlier events from later ones by their ages.
 func TestLateJoiner(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	for name, tc := range map[string]struct {
 		capacity int
 		want     []string
@@ -151,7 +151,7 @@ func TestNoisyTopicDoesNotEvictQuietOne(t *testing.T) {
 }
 
 func TestPartition(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	for name, tc := range map[string]struct {
 		lasts time.Duration
 		want  []string
@@ -177,7 +177,7 @@ func TestPartition(t *testing.T) {
 }
 
 func TestSenderEnds(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	for name, tc := range map[string]struct {
 		end  func(s *gossiptest.Sim, c *cluster)
 		want []string
@@ -298,7 +298,7 @@ func TestGapText(t *testing.T) {
 }
 
 func TestResume(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	for name, tc := range map[string]struct {
 		down time.Duration
 		want []string
@@ -381,7 +381,7 @@ func TestConcurrentPublishersAndSubscribers(t *testing.T) {
 // The simulator orders goroutines that it cannot tell apart by their IDs, which on a busy machine do not always follow
 // the order of the go statements. Subscriptions that differ must not depend on that order.
 func TestSimulationTellsSubscriptionsApart(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	letters := events.NewTopic("letters", gossip.JSON[int](), nil)
 	for name, other := range map[string]struct {
 		topic events.Topic[int]

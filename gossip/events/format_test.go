@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // The tests in this file write and read entries by hand, as format.go specifies them.
@@ -108,7 +109,7 @@ func TestLateEventOfEarlierRunIsAGap(t *testing.T) {
 }
 
 func TestJunkAndDepartedSendersLeaveNoState(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {
 		r := subscribe(s, c.App(1), nil).read(0)
 		publish(s, c.App(1), numbers(nil), 1, 1)
@@ -145,7 +146,7 @@ func TestJunkAndDepartedSendersLeaveNoState(t *testing.T) {
 }
 
 func TestTooManySenders(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		g := newCluster(s, 1, nil).App(0)
 		r := subscribe(s, g, nil)

@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A churn is a way in which senders come and go.
@@ -164,7 +165,7 @@ func TestPastRunsCostNothing(t *testing.T) {
 	for _, c := range churns() {
 		t.Run(c.String(), func(t *testing.T) {
 			if c != (churn{}) {
-				nodetest.SkipIfShort(t, "long simulation")
+				shortrun.Skip(t, "long simulation")
 			}
 			small, large := costs(t, c, few), costs(t, c, many)
 			for what, got := range large {
@@ -281,7 +282,7 @@ func TestPositionCoversRunsSinceTheLastSubscription(t *testing.T) {
 
 // No entry says that a lost sender has returned, but its next failure must be reported.
 func TestLostSenderReturnsSilently(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {
 		witness := subscribe(s, c.App(1), nil).read(0)
 		handSender{s, c.App(0), 0xabc}.head(0, 0) // is never refreshed

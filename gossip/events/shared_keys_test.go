@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // The tests in this file use two names with the same keys: one that has an alias, and a plain name that equals that alias.
@@ -116,7 +117,7 @@ func TestOneNodePublishesOnBothNames(t *testing.T) {
 
 // The first name is forgotten and used again while the second stays in use.
 func TestNameReturnsBesideTheOther(t *testing.T) {
-	nodetest.SkipIfShort(t, "long simulation")
+	shortrun.Skip(t, "long simulation")
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		g := newCluster(s, 1, nil).App(0)
 		a, b := newNamedTopic(s, escapedName), newNamedTopic(s, aliasName)

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -75,7 +76,7 @@ func TestManyTopicsLoseNothing(t *testing.T) {
 	for _, tc := range []struct{ topics, seconds int }{{1000, 1}, {5000, 5}} {
 		t.Run(fmt.Sprintf("topics=%d,seconds=%d", tc.topics, tc.seconds), func(t *testing.T) {
 			if tc.seconds > 1 {
-				nodetest.SkipIfShort(t, "large workload")
+				shortrun.Skip(t, "large workload")
 			}
 			synctest.Test(t, func(t *testing.T) {
 				nodes, total := startNodes(t, 2), 2000*tc.seconds

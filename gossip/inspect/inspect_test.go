@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -337,7 +338,7 @@ func TestPageHasEveryCounter(t *testing.T) {
 
 // TestResponsesAreBounded stores more entries and more bytes than one request scans.
 func TestResponsesAreBounded(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)

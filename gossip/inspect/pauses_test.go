@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A watchedNode is a simulated node, with everything that it has told its operator.
@@ -152,7 +153,7 @@ func TestStallIsBlamedOnItsCause(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.size > 2 {
-				nodetest.SkipIfShort(t, "simulates four busy nodes")
+				shortrun.Skip(t, "simulates four busy nodes")
 			}
 			simulate(t, c.size, func(s *gossiptest.Sim, nodes []*watchedNode) {
 				for _, f := range c.faults {

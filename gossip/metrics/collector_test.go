@@ -88,8 +88,7 @@ func TestCollector(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- view.Run(ctx) }()
-		time.Sleep(10 * time.Second)
-		synctest.Wait()
+		synctest.Sleep(10 * time.Second)
 
 		c := metrics.New(b.Gossip, &metrics.Options{Members: view})
 		before := gather(t, c)
@@ -100,8 +99,7 @@ func TestCollector(t *testing.T) {
 		if err := a.AddInfo("k", []byte("v"), time.Second); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(100 * time.Millisecond)
-		synctest.Wait()
+		synctest.Sleep(100 * time.Millisecond)
 		if n := len(b.Outgoing()) + len(b.Incoming()); n != 1 {
 			t.Errorf("node b has %d links, want 1", n)
 		}
@@ -130,8 +128,7 @@ func TestCollector(t *testing.T) {
 			t.Errorf("grapevine_round_trip_seconds = %v on the node that dialed, want 0.002", trip)
 		}
 
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		expect(t, c, map[string]float64{
 			`grapevine_infos`:               before["grapevine_infos"],
 			`grapevine_infos_expired_total`: before["grapevine_infos_expired_total"] + 1,
@@ -401,8 +398,7 @@ func TestCostIsBounded(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 			c := metrics.New(g.Gossip, nil)
 			series = len(gather(t, c))
 			registry := prometheus.NewRegistry()

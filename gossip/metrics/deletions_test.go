@@ -25,8 +25,7 @@ func TestTombstoneRetention(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			time.Sleep(time.Minute)
-			synctest.Wait()
+			synctest.Sleep(time.Minute)
 		}
 		const retention = "grapevine_tombstone_retention_seconds"
 		full := math.Inf(1)
@@ -67,8 +66,7 @@ func TestWithdrawalRetention(t *testing.T) {
 			}
 			withdraw()
 		}
-		time.Sleep(time.Minute)
-		synctest.Wait()
+		synctest.Sleep(time.Minute)
 		want := n.Stats().WithdrawalsEvicted
 		if want == 0 {
 			t.Fatal("the node has evicted no withdrawal")

@@ -15,15 +15,13 @@ func TestBytesByZone(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			a := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Zone = "a" }})
 			b := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: a.Network, Configure: func(c *gossip.Config) { c.Zone = zone }})
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			c := metrics.New(a.Gossip, nil)
 			before, received := gather(t, c), b.Stats().BytesReceived
 			if err := a.AddInfo("k", make([]byte, 1000), 0); err != nil {
 				t.Fatal(err)
 			}
-			time.Sleep(time.Second)
-			synctest.Wait()
+			synctest.Sleep(time.Second)
 			want := map[string]float64{}
 			for _, l := range []string{"same", "other", "unknown"} {
 				series := `grapevine_zone_sent_bytes_total{peer_zone="` + l + `"}`

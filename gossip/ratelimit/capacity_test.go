@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // wantWarning checks that a node warns of the limiter with a cause that contains the given text, or of nothing if the text is "".
@@ -29,7 +29,7 @@ func (c *cluster) wantWarning(node int, cause string) {
 
 // Each tenant sends 12 requests in 24 seconds, at random times and to three nodes in turn. An exact bucket admits 5.
 func TestManyActiveTenants(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	for _, tenants := range []int{30_000, 100_000}[:sized(1, 1, 2)] {
 		simulate(t, func(s *gossiptest.Sim) {
 			const seconds, steps = 24, 200
@@ -55,7 +55,7 @@ func TestManyActiveTenants(t *testing.T) {
 
 // Four reports a second with every tenant would take 8 MB/s on all links together.
 func TestTrafficIsBounded(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	simulate(t, func(s *gossiptest.Sim) {
 		const tenants, seconds = 30_000, 6
 		c := newCluster(s, 3, 100, time.Hour, nil)
@@ -96,7 +96,7 @@ func TestPostponedRequestsCount(t *testing.T) {
 
 // Every name of the flood uses more than the tenants before it. Tenants with their own limits are safe even if they come later.
 func TestFloodRefillsNoBucket(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	simulate(t, func(s *gossiptest.Sim) {
 		const tenants = 100_000
 		c := newCluster(s, 1, 10, day, rarePings)
@@ -129,7 +129,7 @@ func TestFloodRefillsNoBucket(t *testing.T) {
 
 // A request, or a peer's report, can create a tenant's bucket before the program sets the tenant's limit.
 func TestFloodSparesTenantsWhoseLimitsCameLate(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	simulate(t, func(s *gossiptest.Sim) {
 		const tenants = 1000
 		c := newCluster(s, 1, 10, day, rarePings)
@@ -151,7 +151,7 @@ func TestFloodSparesTenantsWhoseLimitsCameLate(t *testing.T) {
 
 // The tenants outnumber the buckets for the default limit. The second node copies them before it learns their limits.
 func TestEveryTenantWithALimitHasABucket(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	simulate(t, func(s *gossiptest.Sim) {
 		tenants := sized(0, 270_000, 1<<20)
 		c := newCluster(s, 2, 100, time.Minute, nil)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 type rate struct {
@@ -31,7 +31,7 @@ func eachSetter(t *testing.T, name string, body func(s *gossiptest.Sim, set func
 
 // One node has the lower limit long before the others. The tenant stays within the higher one.
 func TestLimitIsLoweredNodeByNode(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	steady := func(c *cluster) { c.offer(15, &load{tenant: "a", rate: 16}) }
 	for name, tc := range map[string]struct {
 		high, low rate

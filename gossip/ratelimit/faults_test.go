@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 func TestPartition(t *testing.T) {
@@ -274,7 +274,7 @@ func TestIdleLimiterLeavesNothing(t *testing.T) {
 
 // The run is repeated, which checks that the limiter keeps simulations reproducible.
 func TestChaos(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	gossiptest.RunSeeds(t, sized(1, 1, 20), func(s *gossiptest.Sim) {
 		c := newCluster(s, 3, 20, time.Second, nil)
 		s.Chaos(fault.Chaos{Profile: fault.Realistic})

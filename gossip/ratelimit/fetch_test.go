@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 const day = 24 * time.Hour
@@ -67,7 +68,7 @@ func TestDeploysKeepWhatAnIdleTenantHasUsed(t *testing.T) {
 }
 
 func TestFetchSurvivesFaults(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	for name, restart := range map[string]func(c *cluster){
 		"the oldest member has just crashed": func(c *cluster) {
 			c.Partition(0) // so that calls get no answer
@@ -183,7 +184,7 @@ func TestFailedCopyIsReported(t *testing.T) {
 
 // One report has room for fewer than 50,000 tenants. The others follow within the budget, and then the limiter is silent.
 func TestManyTenantsSurviveADeploy(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	simulate(t, func(s *gossiptest.Sim) {
 		const tenants = 60_000
 		c := newCluster(s, 2, 10, day, nil)

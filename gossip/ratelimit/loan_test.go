@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // eachLimit runs body with fast and slow limits, on nodes whose reports wait for the next round.
@@ -94,7 +94,7 @@ func TestLoanIsBoundedAndRepaid(t *testing.T) {
 	}{{name: "idle", most: 500 * ms}, {name: "heavy traffic", tenants: 4500, most: second}} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.tenants > 0 {
-				nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+				shortrun.Skip(t, "simulates many nodes or tenants")
 			}
 			simulate(t, func(s *gossiptest.Sim) {
 				c := newCluster(s, 3, 1, 10*second, nil)

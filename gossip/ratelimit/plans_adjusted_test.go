@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // An adjustment describes a controller that changes a limit all the time.
@@ -77,7 +77,7 @@ func TestLimitIsAdjustedAllTheTime(t *testing.T) {
 }
 
 func TestPlansWithAdjustedLimits(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
 		s.MaxSteps(math.MaxInt)
 		a := adjustment{nodes: pick(s, 1, 2, 4, 6), low: pick(s, 30, 100, 300), period: pick(s, time.Second, 3*time.Second, 10*time.Second),

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -23,7 +24,7 @@ const maxHosts = 23
 // random. It compares the results with exact buckets that see all requests; see tenant.check for the promises.
 // "make search ONLY=ratelimit_plans" runs 600 plans.
 func TestPlans(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
 		p := newPlan(s, nil)
 		p.run(p.deploy, p.scaleUp, p.scaleDown, p.crash, p.changeLimit)
@@ -33,7 +34,7 @@ func TestPlans(t *testing.T) {
 // TestPlansWithDisagreement is like TestPlans, but the pods also learn their limits late or at different times, and are
 // cut off. In half of the plans, the tenants have their own limits.
 func TestPlansWithDisagreement(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
 		p := newPlan(s, newDisagreement(s))
 		p.run(p.deploy, p.deploy, p.scaleUp, p.scaleDown, p.crash, p.changeLimit, p.lowerSlowly, p.cutOff)

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 func open(t *testing.T, g *gossip.Gossip, name string, limit int, period time.Duration) *ratelimit.Limiter {
@@ -314,7 +315,7 @@ func BenchmarkAllowWithTenantLimits(b *testing.B) {
 
 // A client invents names, in order to exhaust the memory or to have its own empty bucket evicted.
 func TestFloodOfNames(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, 10, time.Minute, rarePings)
 		c.offer(1, &load{tenant: "abuser", rate: 20, node: c.on(0)})

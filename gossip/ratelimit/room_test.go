@@ -8,7 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // fill makes the first node write about the given number of bytes.
@@ -43,7 +43,7 @@ func TestLimiterLeavesRoomForTheApplication(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.name != "small limit" {
-				nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+				shortrun.Skip(t, "simulates many nodes or tenants")
 			}
 			simulate(t, func(s *gossiptest.Sim) {
 				c := newCluster(s, tt.nodes, 5, time.Minute, func(cfg *gossip.Config) { cfg.Limits = tt.limits })

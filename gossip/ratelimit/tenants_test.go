@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // setTenantLimit gives a tenant its own limit on the given nodes.
@@ -82,7 +83,7 @@ func TestTenantLimitIsIndependentOfTheDefault(t *testing.T) {
 }
 
 func TestTenantLimitsAreBounded(t *testing.T) {
-	nodetest.SkipIfShort(t, "sets a million limits")
+	shortrun.Skip(t, "sets a million limits")
 	l := open(t, gossiptest.NewNode(t, nil).Gossip, "api", 10, time.Second)
 	for i := range 1 << 20 {
 		if err := l.SetTenantLimit(strconv.Itoa(i), 1, time.Second); err != nil {
@@ -122,7 +123,7 @@ func TestThreeHundredTenantLimits(t *testing.T) {
 
 // The oracle is a second limiter on the same nodes, which has the tenant's limit as its default.
 func TestTenantLimitIsAsAccurateAsTheDefault(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a large workload")
+	shortrun.Skip(t, "simulates a large workload")
 	for _, defaultLimit := range []int{1, 1e9} {
 		simulate(t, func(s *gossiptest.Sim) {
 			c := newCluster(s, 5, defaultLimit, time.Second, nil)
@@ -165,7 +166,7 @@ func TestLargeTenantsDoNotDisplaceASmallOneFromReports(t *testing.T) {
 
 // Each name of the flood uses more tokens than the small tenant, and a larger part of its limit than the large one.
 func TestFloodOfNamesSparesTenantLimits(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	shortrun.Skip(t, "simulates many nodes or tenants")
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 1, 100, day, nil)
 		l := c.App(0).limiter

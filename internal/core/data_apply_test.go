@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -53,7 +54,7 @@ func contents(c *core.Core) []string {
 
 // The same entries arrive in many different orders, some more than once. The final state must always be the same.
 func TestMergeIgnoresOrder(t *testing.T) {
-	for seed := range workload[uint64](100, 10) {
+	for seed := range shortrun.Size[uint64](100, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		infos := randomInfos(rng, 2+rng.IntN(12))
 		var want []string
@@ -256,7 +257,7 @@ func claimingInfo(o core.Origin, seq uint64, key string, claims uint64) []byte {
 func TestHighWaterMarkStopsAtFirstGap(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	const last = 200
-	for seed := range workload[uint64](50, 10) {
+	for seed := range shortrun.Size[uint64](50, 10) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		w, p := nodeWithPeer(t, nil)
 		claimed := map[uint64]bool{}
@@ -409,7 +410,7 @@ func TestJoiningCostsFewBytes(t *testing.T) {
 
 // An origin's write index must list its latest write to each key, in whatever order the writes arrive.
 func TestIndexListsLastWrites(t *testing.T) {
-	for seed := range workload[uint64](50, 10) {
+	for seed := range shortrun.Size[uint64](50, 10) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		w, p := nodeWithPeer(t, nil)
 		type write struct {

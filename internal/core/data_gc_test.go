@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -299,7 +300,7 @@ func manyKey(i int) string { return fmt.Sprintf("many:%06d", i) }
 // agree.
 func TestManyEntriesExpireInSteps(t *testing.T) {
 	const ttl = 3 * second
-	infos := workload(100_000, 10_000)
+	infos := shortrun.Size(100_000, 10_000)
 	w := linkedPair(func(cfg *core.Config) { cfg.Timers.TombstoneTTL = 5 * second })
 	p := w.admitted(t, 10, 1, wire.Chord)
 	sendMany(p, infos, ttl)
@@ -353,7 +354,7 @@ func TestExpiredEntryIsHiddenBeforeItIsProcessed(t *testing.T) {
 		t.Skip("skipped with -short: takes many steps")
 	}
 	const ttl = 2 * second
-	infos := workload(100_000, 30_000)
+	infos := shortrun.Size(100_000, 30_000)
 	w := newWorld(2, nil)
 	w.start(1)
 	p, caller := w.admitted(t, 10, 1, wire.Chord), w.client(t, 7)
@@ -570,7 +571,7 @@ func TestCollectedOriginWritesAgain(t *testing.T) {
 // therefore considers itself caught up. The survivor keeps dialing the seed's address, so the two reconnect within
 // seconds. No entry may be lost.
 func TestSurvivorKeepsDataWhenSeedIsReplaced(t *testing.T) {
-	for k := range workload[int64](12, 1) {
+	for k := range shortrun.Size[int64](12, 1) {
 		w := newWorld(2, func(c *core.Config) {
 			if c.Node == 2 {
 				c.Resolvers = 1

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -54,7 +55,7 @@ func TestBurstDoesNotEvictAgedTombstones(t *testing.T) {
 // The oracle is exact max-min fairness among the prefixes: after each deletion above the budget, it drops the oldest
 // tombstone of a prefix that has the most.
 func TestEvictionIsFairAmongPrefixes(t *testing.T) {
-	for seed := range workload[uint64](50, 5) {
+	for seed := range shortrun.Size[uint64](50, 5) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		budget := 200 + r.IntN(800)
 		w := newWorld(1, func(c *core.Config) { c.Limits.Tombstones = budget })

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -28,7 +29,7 @@ func setSizes(c *core.Config, key, value int) {
 //
 // The oracle is a map. Writes are made at distinct times and writers do not crash, so the last write must win.
 func TestMixedLimitsOnSlowLinks(t *testing.T) {
-	seeds := workload(24, 3)
+	seeds := shortrun.Size(24, 3)
 	if *mixedSeeds > 0 {
 		seeds = *mixedSeeds
 	}

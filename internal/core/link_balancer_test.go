@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -135,9 +136,9 @@ func TestPartsBehindBalancerMerge(t *testing.T) {
 		split
 		seeds uint64
 	}{
-		{split{sides: "aabb", balancing: roundRobin}, workload[uint64](12, 4)},
-		{split{sides: "abab", balancing: roundRobin, met: true}, workload[uint64](4, 1)},
-		{split{sides: "abab", balancing: roundRobin, indirect: true}, workload[uint64](6, 2)},
+		{split{sides: "aabb", balancing: roundRobin}, shortrun.Size[uint64](12, 4)},
+		{split{sides: "abab", balancing: roundRobin, met: true}, shortrun.Size[uint64](4, 1)},
+		{split{sides: "abab", balancing: roundRobin, indirect: true}, shortrun.Size[uint64](6, 2)},
 		{split{sides: "abab", balancing: perClient, indirect: true}, 1},
 		{split{sides: "abbbb", balancing: roundRobin}, 1},
 		{split{sides: "aabbb", balancing: atRandom}, 1},

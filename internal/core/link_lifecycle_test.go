@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -22,7 +23,7 @@ func (w *world) links(a, b int) (n int, dialed bool) {
 // Two nodes dial each other simultaneously, and their frames arrive in random order. Both must keep only the link
 // that the lower ID dialed, without negotiating.
 func TestD15CrossingDialsLeaveOneLink(t *testing.T) {
-	for seed := range workload[uint64](300, 10) {
+	for seed := range shortrun.Size[uint64](300, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(2, nil)
 		w.manualDials = true

@@ -7,13 +7,14 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // wantStableLinks builds a cluster in which every oneIn-th node cannot accept connections. It fails the test if
 // links still close after the cluster has stabilized.
 func wantStableLinks(t *testing.T, oneIn, maxPeers int) {
-	nodes := workload(24, 12)
+	nodes := shortrun.Size(24, 12)
 	w := newWorld(nodes, func(c *core.Config) { c.MaxPeers = maxPeers })
 	w.manualDials = true
 	hidden := map[wire.Addr]bool{}

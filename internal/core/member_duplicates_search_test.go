@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -174,7 +175,7 @@ func TestOneProcessKeepsIDAfterMeeting(t *testing.T) {
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			var none, several []uint64
-			seeds := workload[uint64](500, 20)
+			seeds := shortrun.Size[uint64](500, 20)
 			for seed := range seeds {
 				switch n := len(m.holders(seed)); {
 				case n == 0:

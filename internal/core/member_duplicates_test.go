@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -89,7 +90,7 @@ func TestLaterProcessWithSameIDStops(t *testing.T) {
 		{"nobody else is there, and a clock at 1970", -epoch, false, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range workload[uint64](10, 2) {
+			for seed := range shortrun.Size[uint64](10, 2) {
 				first := tt.others + 1
 				w := nodesWithOneID(first+1, first, seed)
 				w.nodes[first+1].seeds = append(w.nodes[first+1].seeds, addrOf(uint64(first)))
@@ -151,7 +152,7 @@ func TestOneOfManyProcessesWithSameIDSurvives(t *testing.T) {
 		{"two that know only each other", 0, 0, 0, 0, 2, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range workload[uint64](20, 2) {
+			for seed := range shortrun.Size[uint64](20, 2) {
 				first := tt.others + 1
 				w := nodesWithOneID(tt.others+tt.copies, first, seed)
 				if tt.isFull {
@@ -192,7 +193,7 @@ func TestOneOfManyProcessesWithSameIDSurvives(t *testing.T) {
 // While a process is suspended for a minute, another one starts with its ID. The suspended process must stop when
 // it resumes.
 func TestSuspendedProcessLosesTakenID(t *testing.T) {
-	for seed := range workload[uint64](20, 2) {
+	for seed := range shortrun.Size[uint64](20, 2) {
 		w := nodesWithOneID(4, 3, seed)
 		for i := 1; i <= 3; i++ {
 			w.launch(i)
@@ -217,7 +218,7 @@ func TestSuspendedProcessLosesTakenID(t *testing.T) {
 // process that starts later.
 func TestSuspendedProcessKeepsFreeID(t *testing.T) {
 	for _, pause := range []int64{2500 * ms, 60 * second} {
-		for seed := range workload[uint64](10, 2) {
+		for seed := range shortrun.Size[uint64](10, 2) {
 			w := nodesWithOneID(4, 3, seed)
 			for i := 1; i <= 3; i++ {
 				w.launch(i)
@@ -239,7 +240,7 @@ func TestSuspendedProcessKeepsFreeID(t *testing.T) {
 // Each side of a partition has a process with the same ID. After the partition heals, only the process that started
 // first may survive.
 func TestHealedPartitionKeepsOlderProcess(t *testing.T) {
-	for seed := range workload[uint64](10, 2) {
+	for seed := range shortrun.Size[uint64](10, 2) {
 		w := nodesWithOneID(4, 3, seed)
 		for i := 1; i <= 4; i++ {
 			w.nodes[i].seeds = nil
@@ -283,7 +284,7 @@ func TestRestartIsNotDuplicate(t *testing.T) {
 		{"when it is missed", 3500 * ms, false, 0, false, 10 * ms},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range workload[uint64](10, 2) {
+			for seed := range shortrun.Size[uint64](10, 2) {
 				w := nodesWithOneID(4, 3, seed)
 				for i := 1; i <= 3; i++ {
 					w.launch(i)
@@ -323,7 +324,7 @@ func TestRestartIsNotDuplicate(t *testing.T) {
 
 // A node publishes an ID claim and then crashes. That claim must not stop the node after it restarts.
 func TestOwnIDClaimDoesNotStopRestartedNode(t *testing.T) {
-	for seed := range workload[uint64](10, 2) {
+	for seed := range shortrun.Size[uint64](10, 2) {
 		w := nodesWithOneID(4, 3, seed)
 		for i := 1; i <= 3; i++ {
 			w.launch(i)
@@ -415,7 +416,7 @@ func TestLaterProcessTakesAnotherID(t *testing.T) {
 		{"nobody else is there", 0, 0},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range workload[uint64](20, 2) {
+			for seed := range shortrun.Size[uint64](20, 2) {
 				first := tt.others + 1
 				later := first + 1
 				w := nodesWithOneID(later, first, seed)

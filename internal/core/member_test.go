@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -305,7 +306,7 @@ func TestLostMemberAfterReplacedMemberIsRedialed(t *testing.T) {
 // Thousands of nodes have restarted under new IDs at their old addresses. Choosing a lost member to redial must not
 // take much longer than if the addresses had changed too.
 func TestManyReplacedMembersCostLittle(t *testing.T) {
-	nodes := workload[uint64](2000, 500)
+	nodes := shortrun.Size[uint64](2000, 500)
 	cost := func(moved uint64) time.Duration {
 		w, p := nodeWithManualDials(t)
 		var parts []part

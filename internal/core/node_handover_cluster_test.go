@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -31,7 +32,7 @@ func TestWholeClusterStopsWithoutUnconfirmedWrites(t *testing.T) {
 			continue
 		}
 		t.Run(tt.name, func(t *testing.T) {
-			for seed := range workload(tt.seeds, 4) {
+			for seed := range shortrun.Size(tt.seeds, 4) {
 				tt.plan.refuses = seed%2 == 1
 				if c := tt.plan.play(t, seed); len(c.unconfirmed) > 0 {
 					t.Errorf("seed %d: nodes %v report unconfirmed writes, want none", seed, c.unconfirmed)
@@ -43,8 +44,8 @@ func TestWholeClusterStopsWithoutUnconfirmedWrites(t *testing.T) {
 
 // More nodes need the survivor than it has connection slots.
 func TestSurvivorGetsTheLastWrites(t *testing.T) {
-	for seed := range workload[uint64](6, 1) {
-		plan := stopPlan{size: workload(30, 16), survivors: 1, delay: 25 * ms, refuses: seed%2 == 1, stays: seed%3 == 1, isSudden: seed%3 == 2}
+	for seed := range shortrun.Size[uint64](6, 1) {
+		plan := stopPlan{size: shortrun.Size(30, 16), survivors: 1, delay: 25 * ms, refuses: seed%2 == 1, stays: seed%3 == 1, isSudden: seed%3 == 2}
 		c := plan.play(t, seed)
 		if len(c.unconfirmed) > 0 {
 			t.Errorf("seed %d: nodes %v report unconfirmed writes, want none", seed, c.unconfirmed)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -145,7 +146,7 @@ func TestNodeWithFailingLinksIsNotSoleSurvivor(t *testing.T) {
 	w.start(2)
 	w.describe(2)
 	links := 0
-	for began := w.now; w.now < began+workload[int64](90, 10)*second; w.run(ms) {
+	for began := w.now; w.now < began+shortrun.Size[int64](90, 10)*second; w.run(ms) {
 		if len(w.conns) > links { // node 2 has dialed again
 			links = len(w.conns)
 			w.wire(1, 2).hold = true
@@ -164,7 +165,7 @@ func TestNodeWithFailingLinksIsNotSoleSurvivor(t *testing.T) {
 // A second node starts a little after the first, with entries on disk. The first node must have all of them by the
 // time it reports that it has caught up.
 func TestCaughtUpWaitsForRestoringPeer(t *testing.T) {
-	for _, infos := range []int{1, workload(20_000, 1000)} {
+	for _, infos := range []int{1, shortrun.Size(20_000, 1000)} {
 		for _, later := range []int64{0, 2500 * ms, 4500 * ms} {
 			w := newWorld(2, func(cfg *core.Config) { cfg.Resolvers = 1 })
 			for i := range w.nodes {

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/race"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -511,7 +512,7 @@ func randomEvents(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
 // Cores that copy from their base on demand must produce exactly the same outputs as cores that copy all of it at
 // startup, under the same random events.
 func TestLazyBaseCopyMatchesEagerCopy(t *testing.T) {
-	seeds := workload[uint64](40, 3)
+	seeds := shortrun.Size[uint64](40, 3)
 	if race.Enabled {
 		seeds = min(seeds, 8)
 	}

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -19,7 +20,7 @@ func loads() []load {
 		{name: "shared", writers: []int{1, 2, 3}, rate: 20, isShared: true},
 		{name: "faster than frames", writers: []int{1, 2, 3}, rate: 1000},
 	}
-	return workload(all, all[:2])
+	return shortrun.Size(all, all[:2])
 }
 
 // Node 3 has missed the deletion of a value that node 1 wrote, and the other nodes have evicted the tombstone. Only the dialer
@@ -27,7 +28,7 @@ func loads() []load {
 func TestRepairBesideWrites(t *testing.T) {
 	const key = "k:deleted"
 	for _, isDialer := range []bool{true, false} {
-		for _, delay := range workload([]int64{0, 40, 150}, []int64{40}) {
+		for _, delay := range shortrun.Size([]int64{0, 40, 150}, []int64{40}) {
 			for _, l := range loads() {
 				t.Run(fmt.Sprintf("dials=%t/%dms/%s", isDialer, delay, l.name), func(t *testing.T) {
 					w := newBusyWorld(3, func(c *core.Config) { c.Limits.Tombstones = 10 })

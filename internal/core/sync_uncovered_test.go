@@ -170,7 +170,7 @@ func TestManyOutOfOrderTombstonesAreConfirmed(t *testing.T) {
 // Writers crash during their deletions, frames are lost, and nodes with random budgets restart.
 func TestRandomEvictionsEndQuiet(t *testing.T) {
 	seeds := []uint64{164} // without store.MayHaveEvicted, tombstones circle among the nodes
-	for seed := range workload[uint64](15, 0) {
+	for seed := range shortrun.Size[uint64](15, 0) {
 		seeds = append(seeds, seed)
 	}
 	for _, seed := range seeds {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -428,7 +429,7 @@ func (c *client) tell() []part {
 // Three nodes write the same few keys. A caller polls one of them and forwards everything it received to an isolated
 // fourth node. That node must have every write up to its high-water marks, or a newer write of the key.
 func TestExchangeCallerForwardsEntries(t *testing.T) {
-	for seed := range workload[uint64](60, 10) {
+	for seed := range shortrun.Size[uint64](60, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(4, func(c *core.Config) {
 			if seed%2 == 1 {

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // This file has the figures of docs/benchmarks.md. The cluster holds 1,000 entries of 100 bytes.
@@ -86,7 +86,7 @@ func costOfAWrite(t *testing.T, pods int, options ...option) (c cost) {
 }
 
 func TestCostOfAWrite(t *testing.T) {
-	nodetest.SkipIfShort(t, "the measurement takes seconds")
+	shortrun.Skip(t, "the measurement takes seconds")
 	for _, pods := range clusterSizes() {
 		t.Run(fmt.Sprint(pods), func(t *testing.T) {
 			shared, own := costOfAWrite(t, pods), costOfAWrite(t, pods, withOwnPrefix)
@@ -104,7 +104,7 @@ func TestCostOfAWrite(t *testing.T) {
 
 // After a crash of all pods, one reads the database once. Pods that start before it has taken the orphans over read it once each, so the cost grows with the square.
 func TestCostOfAStartFromZero(t *testing.T) {
-	nodetest.SkipIfShort(t, "the measurement takes seconds")
+	shortrun.Skip(t, "the measurement takes seconds")
 	for _, how := range []string{"together", "one first"} {
 		t.Run(how, func(t *testing.T) {
 			each(t, clusterSizes(), func(d *deployment, pods int) {
@@ -203,7 +203,7 @@ func afterDeploys(t *testing.T, days int) (f footprint) {
 
 // TestYear shows that nothing is kept for the names of pods. Without GRAPEVINE_FULL=1, the year has eleven days.
 func TestYear(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulated days take seconds")
+	shortrun.Skip(t, "simulated days take seconds")
 	first, days := 4, 11
 	if isFull() {
 		first, days = 28, 365

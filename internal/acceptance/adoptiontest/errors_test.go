@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -312,7 +312,7 @@ func TestCallsHang(t *testing.T) {
 
 // The database has room for ten copies. Pods that live for a minute do not fill it.
 func TestShortLivesInALimitedDatabase(t *testing.T) {
-	nodetest.SkipIfShort(t, "TestShortLives covers the rule")
+	shortrun.Skip(t, "TestShortLives covers the rule")
 	run(t, func(d *deployment) {
 		d.db.SetCapacity(10 * 200_000)
 		p := d.start()

@@ -11,7 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // This file tests which records win when they come from different stores, and what the setting means for tombstones and repairs.
@@ -184,7 +184,7 @@ func TestBannedPodWritesThroughTheDatabase(t *testing.T) {
 
 // The pods have forgotten a dead record, and accept an older version. The record may still be in the store of a pod that has stopped.
 func TestVersionAfterForgottenRecord(t *testing.T) {
-	nodetest.SkipIfShort(t, "forgetting a record takes minutes")
+	shortrun.Skip(t, "forgetting a record takes minutes")
 	each(t, []string{"ephemeral", "expired", "evicted"}, func(d *deployment, why string) {
 		d.common = []option{budget(100), tuned(func(c *gossip.Config) { c.Timers.TombstoneTTL = 2 * time.Minute })}
 		const key = "job:first" // the busiest prefix loses its tombstones first
@@ -218,7 +218,7 @@ func TestVersionAfterForgottenRecord(t *testing.T) {
 // A pod crashes, and its store cannot be taken over. The other pod deletes its keys, evicts many tombstones, and crashes too. The budget
 // may be lower afterward.
 func TestStaleStoreAndEvictions(t *testing.T) {
-	nodetest.SkipIfShort(t, "TestTakeoverEndsTheDeparture covers the rule")
+	shortrun.Skip(t, "TestTakeoverEndsTheDeparture covers the rule")
 	each(t, []int{100, 10}, func(d *deployment, limit int) {
 		stale, p := d.start(), d.start(budget(100))
 		d.RunFor(2 * time.Minute)
@@ -330,7 +330,7 @@ func TestDumpRestoredUnderRunningPods(t *testing.T) {
 
 // A Put of a segment takes effect long after its store has been taken over.
 func TestVeryLatePut(t *testing.T) {
-	nodetest.SkipIfShort(t, "TestDumpRestoredUnderRunningPods covers the rule")
+	shortrun.Skip(t, "TestDumpRestoredUnderRunningPods covers the rule")
 	run(t, func(d *deployment) {
 		pods := d.startN(2)
 		var late call

@@ -302,7 +302,7 @@ func TestEntriesMoveDuringAStart(t *testing.T) {
 
 // The only pod leaves or crashes while its successor is catching up.
 func TestPeerGoesDuringAStart(t *testing.T) {
-	each(t, []int{4, 2, 3, 5, 7, 8, 10, 11}, func(d *deployment, tenths int) {
+	each(t, []int{4, 1, 2, 3, 5, 7, 8, 10}, func(d *deployment, tenths int) {
 		old := d.start()
 		old.fill(100, 20_000)
 		d.Network(gossiptest.NetworkModel{Latency: 100 * time.Millisecond})

@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // This file tests that a takeover ends, and that no moment of it loses a write (rules D6 to D9).
@@ -76,7 +76,7 @@ func TestWriteThatOnlyAnOrphanHas(t *testing.T) {
 
 // Two idle pods take each other for dead, at the same time or in turn. A probe follows each Put and Delete.
 func TestMutualAdoption(t *testing.T) {
-	nodetest.SkipIfShort(t, "TestMutualAdoptionWithLateDeletes covers the rule")
+	shortrun.Skip(t, "TestMutualAdoptionWithLateDeletes covers the rule")
 	each(t, []string{"together", "in turn", "in turn with several segments"}, func(d *deployment, how string) {
 		pods := d.startN(2)
 		size := 10
@@ -251,7 +251,7 @@ func TestFailoverAtEachCall(t *testing.T) {
 
 // The database loses ten seconds at each moment of a takeover by a running pod.
 func TestFailoverDuringTakeover(t *testing.T) {
-	nodetest.SkipIfShort(t, "TestFailoverAtEachCall covers the rule")
+	shortrun.Skip(t, "TestFailoverAtEachCall covers the rule")
 	each(t, []int{85, 15, 25, 35, 65, 75, 80, 90}, func(d *deployment, seconds int) {
 		pods := d.startN(2)
 		d.isolate(pods[1])

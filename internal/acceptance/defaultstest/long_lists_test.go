@@ -77,7 +77,7 @@ func TestNewClusterWithDifferentLongListsIsReady(t *testing.T) {
 }
 
 func TestNodeThatCannotHoldTheListsNamesItsLimit(t *testing.T) {
-	nodetest.SkipIfShort(t, "starts 20 nodes")
+	shortrun.Skip(t, "starts 20 nodes")
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		c, names := &newCluster{site: newSite(s, time.Millisecond)}, numbered(20)
 		c.startWithDifferentSeeds(names, 1)

@@ -8,7 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // The tests in this file check that a node never drops an entry just because other nodes do not have it.
@@ -36,7 +36,7 @@ func TestStaleNodeStartsFirst(t *testing.T) {
 }
 
 func TestStaleNodeRunsBehindPartition(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	run(t, 3, func(c *cluster) {
 		c.partition(62*hour, 2)
 		c.put(0, "config:k", "v")
@@ -51,7 +51,7 @@ func TestStaleNodeRunsBehindPartition(t *testing.T) {
 
 // Only n2 persists the keys. The other nodes restart while it is down, so its disk has the only copy.
 func TestOnlyPersistentNodeReturns(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	const keys = 1000
 	run(t, 3, func(c *cluster) {
 		for i := range keys {
@@ -78,7 +78,7 @@ func TestOnlyPersistentNodeReturns(t *testing.T) {
 
 // The version of the write predates the partition, so peers cannot tell from its timestamp that the write is new.
 func TestVersionedWriteOnIsolatedNode(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	run(t, 3, func(c *cluster) {
 		version := time.Now().Add(-hour)
 		c.partition(30*hour, 2)

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // churn writes n keys under prefix on node i, and deletes them a second later.
@@ -197,7 +197,7 @@ func TestOperatorLearnsOfBusyPrefix(t *testing.T) {
 // The disk has a permanent value, the ephemeral entry that replaced it, and the tombstone, in separate chunks. Neither the end
 // of the tombstone nor a compaction may uncover the first.
 func TestEndedSessionUncoversNothing(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	run(t, 2, func(c *cluster) {
 		c.put(1, "config:k", "permanent")
 		c.RunFor(hour)

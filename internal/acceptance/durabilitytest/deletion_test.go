@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // The tests in this file check that a deleted key stays deleted for as long as its tombstone is retained.
@@ -52,7 +52,7 @@ func TestDeletionsHoldAcrossPartition(t *testing.T) {
 }
 
 func TestDeletionOnIsolatedNode(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	run(t, 3, func(c *cluster) {
 		c.put(0, "config:k", "v")
 		c.RunFor(hour)

@@ -8,7 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 const fruitlessWarning = "keep disagreeing on the entries of a writer"
@@ -96,7 +96,7 @@ func TestAgreementBesideWritesOfAnotherKey(t *testing.T) {
 // Node 1 imports a value over an old tombstone. If a node rejects the value as too large, no exchange can make the nodes agree, and
 // each attempt sends all other entries of node 1.
 func TestTooLargeImportBacksOffAndWarns(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	const key, limit, others, otherSize = "k", 2048, 20, 1000
 	for _, tt := range []struct {
 		name        string

@@ -13,7 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -238,7 +238,7 @@ func TestStoredWriteSpreadsOnceNodeHasID(t *testing.T) {
 // TestRestartsWithRandomLimits stops and starts nodes with random limits, while the running ones write. The oracle is
 // the list of acknowledged writes, which are made at distinct times.
 func TestRestartsWithRandomLimits(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	seeds := sized(2, 2, 200)
 	limits := []func(*gossip.Config){nil, nil, lowValue, lowKey, lowFrame, lowMaxFrame}
 	for seed := range seeds {

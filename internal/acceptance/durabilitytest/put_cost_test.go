@@ -9,12 +9,13 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // TestCostOfReplicas counts the round trips and frames of acknowledged writes, on a network whose round-trip time is far
 // below Timers.Pace.
 func TestCostOfReplicas(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates long periods or many writes")
+	shortrun.Skip(t, "simulates long periods or many writes")
 	const roundTrip, rounds = 100 * time.Microsecond, 100
 	for _, tt := range []struct {
 		nodes, replicas, writers int

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // The tests in this file check what the result of a repair promises. They use the default timers.
@@ -140,7 +141,7 @@ func TestRepairWaitsForSlowMember(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if tt.name != "both dial-only" {
-				nodetest.SkipIfShort(t, "simulates many nodes or keys")
+				shortrun.Skip(t, "simulates many nodes or keys")
 			}
 			runRepair(t, tt.nodes, func(c *cluster) {
 				keys, by, slow := c.spoil(tt.keys), tt.nodes-2, tt.nodes-1

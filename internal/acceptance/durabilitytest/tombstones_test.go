@@ -7,6 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -17,7 +18,7 @@ import (
 // then stops all nodes for a week, which is longer than TombstoneTTL. The old entry must not reappear.
 // TestDeletionSurvivesLongShutdown checks the same for a deletion.
 func TestRemovedEntryStaysRemovedAfterClusterOutage(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [3]storage.Memory
 		nodes, stop := nodetest.StartPersistent(t, net, stores[:])
@@ -45,7 +46,7 @@ func TestRemovedEntryStaysRemovedAfterClusterOutage(t *testing.T) {
 // After the partition heals, the node must apply the old tombstone and notify its watch, and the entry that it
 // wrote while partitioned must reach the others.
 func TestPartitionedNodeAppliesMissedDeletion(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes := make([]*gossip.Gossip, 4)
 		var last transport.Addr
@@ -94,7 +95,7 @@ func TestPartitionedNodeAppliesMissedDeletion(t *testing.T) {
 // Node 4 is down from before the change until three days after it, and misses a deletion. The other nodes must
 // still have the tombstone when it returns.
 func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var (
 			disks [5]storage.Memory

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // The tests in this file check versioned writes, such as imports and defaults, and that a restart does not
@@ -68,7 +68,7 @@ func TestImportWinsOverOldDeletionItNeverSaw(t *testing.T) {
 // The importing node sees only an old deletion. On the other side of the partition, the key was written
 // after the backup was made: before the deletion in one case, and after it in the other.
 func TestImportLosesToNewerWriteAcrossPartition(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	run(t, 3, func(c *cluster) {
 		version := time.Now()
 		keys := []string{"config:before", "config:after"}
@@ -147,7 +147,7 @@ func TestTieBetweenDefaultsSurvivesRestart(t *testing.T) {
 // The importing node already holds the version that it imports, so it has no new value to send. The import must
 // still override the deletion that the node missed, even if the value has a TTL.
 func TestImportOfHeldVersionWinsOverOldDeletion(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	for _, ttl := range []time.Duration{0, 5 * day} {
 		run(t, 3, func(c *cluster) {
 			version := time.Now()
@@ -205,7 +205,7 @@ func TestImportWinsOverOldDeletionWithFutureStamp(t *testing.T) {
 
 // A versioned deletion loses to a newer value, which then expires. The deleted version must not return.
 func TestVersionedDeletionOutlivesNewerValue(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	run(t, 3, func(c *cluster) {
 		version := time.Now()
 		c.partition(4*day, 2)

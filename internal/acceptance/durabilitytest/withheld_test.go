@@ -9,7 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // bigKey is not persisted, so its value is lost with the last node that holds it.
@@ -126,7 +126,7 @@ func fetchPastSmallHubs(t *testing.T, hubs int) {
 // TestDialOnlyNodeDeliversPastSmallHubs is the reverse: the one member that can hold the value must get it from its
 // dial-only writer. The writer must then keep that link, instead of closing it as surplus and dialing it again.
 func TestDialOnlyNodeDeliversPastSmallHubs(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	const hubs, leaf = 4, 4
 	for holder := range hubs {
 		s := settings{0: lowValue, 1: lowValue, 2: lowValue, 3: lowValue, leaf: func(cfg *gossip.Config) { cfg.DialOnly = true }}

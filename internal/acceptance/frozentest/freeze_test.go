@@ -22,7 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -35,7 +35,7 @@ var freezeDir = flag.String("freeze", "", "keep the store that TestFreeze writes
 func TestFreeze(t *testing.T) {
 	dir := *freezeDir
 	if dir == "" {
-		nodetest.SkipIfShort(t, "simulates 30 hours")
+		shortrun.Skip(t, "simulates 30 hours")
 		dir = filepath.Join(t.TempDir(), "current")
 	}
 	check(t, os.Mkdir(dir, 0o777))

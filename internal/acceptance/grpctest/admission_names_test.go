@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -23,7 +24,7 @@ import (
 // TestNamesInCertificates checks admission with the kinds of certificates that CAs commonly issue. Each joining
 // node is named web-2.gossip.example, and must be admitted or refused according to the names in its certificate.
 func TestNamesInCertificates(t *testing.T) {
-	nodetest.SkipIfShort(t, "uses real sockets and real time")
+	shortrun.Skip(t, "uses real sockets and real time")
 	const name = "web-2.gossip.example"
 	ca := testca.New(t)
 	here := []net.IP{net.IPv4(127, 0, 0, 1)}

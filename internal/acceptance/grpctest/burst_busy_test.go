@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // TestBurstBusyGRPC writes entries of 100 to 256 random bytes on one of 16 nodes, as fast as AddInfo accepts them,
@@ -22,7 +22,7 @@ import (
 // lost links and allocations are checked only if it is set, because in a short burst they depend on when the
 // broadcast trees stabilize.
 func TestBurstBusyGRPC(t *testing.T) {
-	nodetest.SkipIfShort(t, "uses real sockets and real time")
+	shortrun.Skip(t, "uses real sockets and real time")
 	const nodes = 16
 	infos := 3000
 	text := os.Getenv("GRAPEVINE_BURST")

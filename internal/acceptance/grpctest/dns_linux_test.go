@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
@@ -20,7 +21,7 @@ import (
 // addresses in random order. They must form one cluster. GRAPEVINE_FULL=1 repeats this 200 times. The test is
 // limited to Linux, where all of 127.0.0.0/8 is usable without configuration.
 func TestNodesJoinByOneDNSName(t *testing.T) {
-	nodetest.SkipIfShort(t, "uses real sockets and real time")
+	shortrun.Skip(t, "uses real sockets and real time")
 	starts := 3
 	if os.Getenv("GRAPEVINE_FULL") == "1" {
 		starts = 200

@@ -20,6 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossip/gossippb/gossipgrpc"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -202,7 +203,7 @@ func TestGossipOverGRPC(t *testing.T) {
 // TestCallerReadsWhatItWrote writes many entries in one call. The first and last of them must be readable on the
 // node as soon as the response arrives.
 func TestCallerReadsWhatItWrote(t *testing.T) {
-	nodetest.SkipIfShort(t, "uses real sockets and real time")
+	shortrun.Skip(t, "uses real sockets and real time")
 	for name, exchange := range map[string]func(context.Context, *gossip.Gossip, string, *gossippb.Request) error{
 		"method": func(ctx context.Context, g *gossip.Gossip, _ string, r *gossippb.Request) error {
 			_, err := g.Gossip(ctx, r)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
@@ -18,7 +19,7 @@ import (
 // TestLargeStateIsTransferredOnceGRPC joins a node to three others that hold 20,000 entries. It connects to all
 // three during the transfer, but must receive few duplicates.
 func TestLargeStateIsTransferredOnceGRPC(t *testing.T) {
-	nodetest.SkipIfShort(t, "uses real sockets and real time")
+	shortrun.Skip(t, "uses real sockets and real time")
 	const infos = 20_000
 	c := startCluster(t, 3)
 	defer c.stop(t)

@@ -24,7 +24,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -32,7 +32,7 @@ import (
 // entries must keep flowing, and new nodes must be able to join. Afterward, the process may use at most 10% more
 // memory and goroutines than before. GRAPEVINE_FULL=1 runs ten times as many clients.
 func TestStrangersAtPort(t *testing.T) {
-	nodetest.SkipIfShort(t, "uses real sockets and real time")
+	shortrun.Skip(t, "uses real sockets and real time")
 	for _, m := range transportKinds(t) {
 		t.Run(m.name, func(t *testing.T) {
 			var frames [][]byte

@@ -26,7 +26,7 @@ import (
 // has caught up. A node knows only the addresses that the others had when it started. After each restart, a write
 // on the restarted node must reach the next node.
 func TestRollingRestartAtNewAddresses(t *testing.T) {
-	skipIfShort(t, "restarts a whole cluster")
+	shortrun.Skip(t, "restarts a whole cluster")
 	for _, latency := range []time.Duration{100 * time.Microsecond, 100 * time.Millisecond} {
 		t.Run(latency.String(), func(t *testing.T) { restartAtNewAddresses(t, latency) })
 	}
@@ -144,7 +144,7 @@ func TestRollingRestartLosesNoInfo(t *testing.T) {
 // TestCatchUpWaitsForPeerToCatchUp makes a node join through a peer that has not caught up, because the only node
 // with all entries is partitioned or has crashed. Neither may report that it has caught up during the partition.
 func TestCatchUpWaitsForPeerToCatchUp(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	const infos = 20_000
 	value := strings.Repeat("v", 500) // large enough that a link cannot buffer all entries
 	for _, crash := range []bool{false, true} {

@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -16,7 +17,7 @@ import (
 // TestRepeatedDuplicateIDIsHarmless keeps starting a second process with the ID of a running node, as a supervisor
 // would. The running node must keep its links and its descriptor, and must not be suspected.
 func TestRepeatedDuplicateIDIsHarmless(t *testing.T) {
-	skipIfShort(t, "runs many scenarios")
+	shortrun.Skip(t, "runs many scenarios")
 	for _, pause := range []time.Duration{50 * time.Millisecond, time.Second, 3 * time.Second} {
 		for _, copied := range []bool{false, true} {
 			t.Run(fmt.Sprintf("every %v, copied disk %t", pause, copied), func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -18,7 +19,7 @@ import (
 // TestExtremeTimers sets each timer, and then all timers, to very short and very long values. The nodes must
 // connect, replicate an entry and keep their links, without busy-looping.
 func TestExtremeTimers(t *testing.T) {
-	skipIfShort(t, "runs many scenarios")
+	shortrun.Skip(t, "runs many scenarios")
 	timers := reflect.TypeFor[gossip.Timers]()
 	names := []string{"all", "Interval"}
 	for field := range timers.Fields() {

@@ -155,7 +155,7 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 // TestIsolationWarningIsBounded gives a node 100 dead seeds. The warning must list only eight of them, and
 // Status.Attempts only 64.
 func TestIsolationWarningIsBounded(t *testing.T) {
-	nodetest.SkipIfShort(t, "dials 100 seeds for a minute")
+	shortrun.Skip(t, "dials 100 seeds for a minute")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 2)
 		var addrs []transport.Addr
@@ -181,7 +181,7 @@ func TestIsolationWarningIsBounded(t *testing.T) {
 
 // TestFirstNodeLogsNoWarning checks that the first node of a cluster does not warn about having no peers.
 func TestFirstNodeLogsNoWarning(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	for name, resolvers := range map[string][]resolver.Resolver{
 		"no resolver": nil,
 		"no address":  {resolver.Static()},

@@ -11,7 +11,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -103,7 +102,7 @@ func TestJoinOverSlowNetwork(t *testing.T) {
 }
 
 func TestJoinOfMemberOnlyProbes(t *testing.T) {
-	nodetest.SkipIfShort(t, "runs twelve nodes for a minute")
+	shortrun.Skip(t, "runs twelve nodes for a minute")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var mu sync.Mutex
 		changes := 0

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -47,7 +48,7 @@ func withResolver(net *gossiptest.Network, id gossip.NodeID, r resolver.Resolver
 // TestPairsMergeBehindOneName starts four nodes with one seed name, which first connects them in pairs and later
 // leads to any node. The pairs must merge into one cluster.
 func TestPairsMergeBehindOneName(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a quarter of an hour")
+	shortrun.Skip(t, "simulates a quarter of an hour")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		service := transport.MakeAddr("mem", "service")
 		var nodes []*gossip.Gossip

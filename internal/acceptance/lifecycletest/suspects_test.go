@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -160,7 +161,7 @@ func TestSuspicionNamesDialError(t *testing.T) {
 // TestSharedAddressIsLogged checks that one warning names two members that advertise the same address, and that
 // restarting at the same address with a new ID causes no warning.
 func TestSharedAddressIsLogged(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		log := recordLog(&cfg)

@@ -202,7 +202,7 @@ func TestAddressCheckFollowsFirewall(t *testing.T) {
 
 // TestAddressCheckIgnoresOutages lets a partition, a short outage of all dials, and restarts overlap each phase of a check.
 func TestAddressCheckIgnoresOutages(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	for _, after := range []time.Duration{2, 11, 12, 18, 30} {
 		var isDown atomic.Bool
 		st := site{nodes: 3, route: divert("reject", func(int, string) bool { return isDown.Load() })}

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -23,7 +24,7 @@ import (
 // that dials one must report it in Status and the log. There are four of them, because a given node might never be
 // dialed.
 func TestMemberWithWrongAddressIsReported(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		lost := map[gossip.NodeID]string{3: "nowhere", 6: "void", 9: "limbo", 12: "nirvana"}
 		var log nodetest.Log
@@ -114,7 +115,7 @@ func TestMemberWithWrongCertificateIsReported(t *testing.T) {
 // TestMemberAtNewAddressIsReachable makes a member vanish and return at a new address while others still dial the
 // old one. No node may report it as unreachable.
 func TestMemberAtNewAddressIsReachable(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	for after := range 12 {
 		bubble(t, func(t *testing.T, network *gossiptest.Network) {
 			var all []*nodetest.Process

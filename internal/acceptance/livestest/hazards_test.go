@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
@@ -171,7 +170,7 @@ func TestNewNodesSurroundAStaleOne(t *testing.T) {
 
 // The only member that still runs is no seed, and most of the nodes have had no link to it.
 func TestSurvivorIsNoFormerPeer(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates an hour")
+	shortrun.Skip(t, "simulates an hour")
 	const size = 14
 	liveWith(t, size, first, "each of the others returns alone", func(f *fleet) {
 		f.found()

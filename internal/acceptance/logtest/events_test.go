@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -57,7 +58,7 @@ func TestRepeatedLogEventsAreLimited(t *testing.T) {
 // TestBothEndsLogRefusal lets a node of another cluster try to join for four hours. Both ends must log the refusal,
 // at a limited rate.
 func TestBothEndsLogRefusal(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := config(net, 1), config(net, 2)
 		b.ClusterID = "staging"

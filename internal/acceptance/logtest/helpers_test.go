@@ -4,13 +4,12 @@ import "github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 
 // These helpers have short names because nearly every test uses them.
 var (
-	bubble      = nodetest.Bubble
-	config      = nodetest.Config
-	mustAdd     = nodetest.MustAdd
-	mustStop    = nodetest.MustStop
-	pass        = nodetest.Pass
-	recordLog   = nodetest.RecordLog
-	skipIfShort = nodetest.SkipIfShort
-	start       = nodetest.Start
-	startStop   = nodetest.StartStop
+	bubble    = nodetest.Bubble
+	config    = nodetest.Config
+	mustAdd   = nodetest.MustAdd
+	mustStop  = nodetest.MustStop
+	pass      = nodetest.Pass
+	recordLog = nodetest.RecordLog
+	start     = nodetest.Start
+	startStop = nodetest.StartStop
 )

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -80,7 +81,7 @@ func (p *pair) writeAll(g *gossip.Gossip, n int, write func(key string) error) {
 
 // TestBytesPerEntry measures what an entry costs a node that has received it, besides its key and value.
 func TestBytesPerEntry(t *testing.T) {
-	nodetest.SkipIfShort(t, "fills a large heap")
+	shortrun.Skip(t, "fills a large heap")
 	for _, tt := range []struct {
 		name    string
 		ttl     time.Duration
@@ -124,7 +125,7 @@ func TestBytesPerEntry(t *testing.T) {
 // TestHeapPerCountedByte measures the ratio on which the default of Limits.Bytes depends. The allocator wastes the most on
 // values just above 32 KiB.
 func TestHeapPerCountedByte(t *testing.T) {
-	nodetest.SkipIfShort(t, "fills a large heap")
+	shortrun.Skip(t, "fills a large heap")
 	for _, size := range []int{0, 100, 4100, 32<<10 + 1, 1 << 20} {
 		withPair(t, func(p *pair) {
 			measure := func(n int) int {
@@ -149,7 +150,7 @@ func TestHeapPerCountedByte(t *testing.T) {
 
 // TestBytesPerAnnouncement measures what an announcement costs, including a key of 20 bytes and a value of 9.
 func TestBytesPerAnnouncement(t *testing.T) {
-	nodetest.SkipIfShort(t, "fills a large heap")
+	shortrun.Skip(t, "fills a large heap")
 	withPair(t, func(p *pair) {
 		g, stop := p.start("writer")
 		time.Sleep(5 * time.Second)
@@ -176,7 +177,7 @@ func TestBytesPerAnnouncement(t *testing.T) {
 // TestMemoryReturnsAfterPeak checks that a writer and a receiver free the values of entries when they expire, and
 // nearly all the rest when the expired records are garbage-collected.
 func TestMemoryReturnsAfterPeak(t *testing.T) {
-	nodetest.SkipIfShort(t, "fills a large heap")
+	shortrun.Skip(t, "fills a large heap")
 	const size = 500
 	withPair(t, func(p *pair) {
 		g, stop := p.start("writer")

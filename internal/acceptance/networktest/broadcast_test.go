@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -193,7 +194,7 @@ func TestBroadcastChallenges(t *testing.T) {
 // Real nodes meet challenge 3e too, so the result does not depend on a simplification of the simulator. The Go scheduler orders
 // simultaneous events, which makes runs differ slightly. The cluster therefore forms first, which leaves a wide margin.
 func TestBroadcastChallengeWithRealNodes(t *testing.T) {
-	nodetest.SkipIfShort(t, "too slow for a short run")
+	shortrun.Skip(t, "too slow for a short run")
 	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		network.SetLatency(challengeLatency)
 		var mu sync.Mutex

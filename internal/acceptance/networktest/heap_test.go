@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // withDefaults starts a node with the default gossip interval. It logs to log, unless that is nil.
@@ -29,7 +30,7 @@ func withDefaults(t *testing.T, network *gossiptest.Network, log *nodetest.Log) 
 // TestOneWriterUsesUpTheMemory checks that a node with the default settings warns before it holds more than 512 MiB,
 // names the writer, and still accepts the writes.
 func TestOneWriterUsesUpTheMemory(t *testing.T) {
-	nodetest.SkipIfShort(t, "needs a gigabyte of memory")
+	shortrun.Skip(t, "needs a gigabyte of memory")
 	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		var log nodetest.Log
 		g := withDefaults(t, network, &log)
@@ -48,7 +49,7 @@ func TestOneWriterUsesUpTheMemory(t *testing.T) {
 
 // TestDeadBytesTrackTheHeap is like TestHeapPerCountedByte in package memorytest, for tombstones and expired entries.
 func TestDeadBytesTrackTheHeap(t *testing.T) {
-	nodetest.SkipIfShort(t, "measures the heap of large stores")
+	shortrun.Skip(t, "measures the heap of large stores")
 	const n, size = 8000, 500
 	for name, ttl := range map[string]time.Duration{"tombstones": 0, "expired": time.Second} {
 		t.Run(name, func(t *testing.T) {

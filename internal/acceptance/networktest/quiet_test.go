@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -86,7 +87,7 @@ func (l *proxiedLink) Close() error {
 }
 
 func TestQuietLinksBehindIdleTimeout(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates every byte of a cluster")
+	shortrun.Skip(t, "simulates every byte of a cluster")
 	const size = 8
 	for _, tt := range []struct {
 		name                string
@@ -140,7 +141,7 @@ func TestQuietLinksBehindIdleTimeout(t *testing.T) {
 // The timeout is on the links of one node, and writes keep all links busy for minutes at a time. Neither the links
 // that survive elsewhere nor the long time between the cuts may hide it.
 func TestIdleTimeoutOnSomePathsIsFound(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates a quarter of an hour")
+	shortrun.Skip(t, "simulates a quarter of an hour")
 	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		var log nodetest.Log
 		var first transport.Addr
@@ -173,7 +174,7 @@ func TestIdleTimeoutOnSomePathsIsFound(t *testing.T) {
 // A member that stays down must not keep the others' links busy, nor hide the next failure. Quiet links must not look
 // unhealthy, and a member that returns must catch up without waiting for their heartbeats.
 func TestQuietLinksWithFailedMember(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates every byte of a cluster")
+	shortrun.Skip(t, "simulates every byte of a cluster")
 	const size = 10
 	gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *grapevine.Node {
@@ -219,7 +220,7 @@ func TestQuietLinksWithFailedMember(t *testing.T) {
 
 // Links are lost for other reasons than an idle timeout. Nobody must blame a firewall, and the links must become quiet again.
 func TestShortStallLeavesIdleTrafficLow(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates every byte of a cluster")
+	shortrun.Skip(t, "simulates every byte of a cluster")
 	const size = 6
 	pause := func(d time.Duration) func(*gossiptest.Sim) {
 		return func(s *gossiptest.Sim) {

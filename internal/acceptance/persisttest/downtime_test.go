@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -16,7 +17,7 @@ import (
 // TestStandaloneNodeJoinsCluster runs a node without seeds for three hours, and then restarts it with a resolver
 // for a cluster that is two days old. The node must keep the entry that it wrote alone.
 func TestStandaloneNodeJoinsCluster(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		for id := range gossip.NodeID(3) {
@@ -42,7 +43,7 @@ func TestStandaloneNodeJoinsCluster(t *testing.T) {
 // TestOnlyPersistingNodeReturnsLate stops all nodes. The nodes without a Store restart empty, and the only node
 // with a Store follows 30 hours later. It must keep its entry.
 func TestOnlyPersistingNodeReturnsLate(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		_, stop1 := startStop(t, withSlowTimers(nodetest.ConfigWithResolver(net, 1)))
@@ -83,7 +84,7 @@ func missDeletion(t *testing.T, net *gossiptest.Network, disk storage.Store) (ot
 // TestOnlyPersistingNodeMissesDeletion restarts the only node with a Store after it has missed a deletion for two
 // days. The deleted entry must not reappear.
 func TestOnlyPersistingNodeMissesDeletion(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := missDeletion(t, net, &disk)
@@ -125,7 +126,7 @@ func TestPersistingNodeGetsResolversBeforeStart(t *testing.T) {
 // before it has compared its Store with the cluster, as when a deployment is rolled back. The deleted entry must
 // not reappear on the next start.
 func TestLeaveRightAfterLongDowntime(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := missDeletion(t, net, &disk)
@@ -149,7 +150,7 @@ func TestLeaveRightAfterLongDowntime(t *testing.T) {
 // TestMissedDeletionIsPersisted restarts a node that has missed a deletion for two days. The entry must stay
 // deleted across further restarts.
 func TestMissedDeletionIsPersisted(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disks [3]storage.Memory
 		var nodes [3]*gossip.Gossip
@@ -184,7 +185,7 @@ func TestMissedDeletionIsPersisted(t *testing.T) {
 // seconds later, before it has caught up. The entry must not reappear on the next start. In one case a damaged
 // segment makes the node rewrite its Store before the crash.
 func TestMissedDeletionSurvivesCrash(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	for _, isDamaged := range []bool{false, true} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var disks [3]storage.Memory
@@ -219,7 +220,7 @@ func TestMissedDeletionSurvivesCrash(t *testing.T) {
 // than TombstoneTTL, so the other nodes must accept a write that the node made while partitioned before the second
 // one.
 func TestShortStopsDoNotAddUp(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		others := []*gossip.Gossip{start(t, withSlowTimers(nodetest.ConfigWithResolver(net, 1))), start(t, withSlowTimers(nodetest.ConfigWithResolver(net, 2)))}
@@ -248,7 +249,7 @@ func TestShortStopsDoNotAddUp(t *testing.T) {
 // become the only node with the tombstone. It must still have the tombstone six hours later, when a node that
 // missed the deletion returns.
 func TestTombstoneLearnedAfterDowntimeIsRetained(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disks [2]storage.Memory
 		one, stopOne := startStop(t, withSlowTimers(nodetest.ConfigWithResolver(net, 1)))

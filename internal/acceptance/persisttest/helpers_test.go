@@ -15,15 +15,14 @@ import (
 
 // These helpers have short names because nearly every test uses them.
 var (
-	bubble      = nodetest.Bubble
-	config      = nodetest.Config
-	mustAdd     = nodetest.MustAdd
-	mustStop    = nodetest.MustStop
-	pass        = nodetest.Pass
-	skipIfShort = nodetest.SkipIfShort
-	start       = nodetest.Start
-	startStop   = nodetest.StartStop
-	wantInfo    = nodetest.WantInfo
+	bubble    = nodetest.Bubble
+	config    = nodetest.Config
+	mustAdd   = nodetest.MustAdd
+	mustStop  = nodetest.MustStop
+	pass      = nodetest.Pass
+	start     = nodetest.Start
+	startStop = nodetest.StartStop
+	wantInfo  = nodetest.WantInfo
 )
 
 // These are the prefixes of the keys in which a node stores its entries, and its incarnation and ID.

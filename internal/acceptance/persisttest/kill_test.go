@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // TestKilledProcesses repeatedly kills all processes of a cluster and restarts them, each time with one clock off
@@ -16,7 +18,7 @@ import (
 // be missing, every new write must win, and a banned node must receive nothing. GRAPEVINE_KILLS sets
 // the number of rounds and the seed, as in "200,1".
 func TestKilledProcesses(t *testing.T) {
-	skipIfShort(t, "starts and kills real processes")
+	shortrun.Skip(t, "starts and kills real processes")
 	const nodes = 5 // the last node is banned
 	rounds, seed := 2, uint64(1)
 	if text := os.Getenv("GRAPEVINE_KILLS"); text != "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // An outage makes the writes of a store fail. Its first write stays in flight until the test delivers it.
@@ -110,7 +111,7 @@ func lostToLateWrite(t *testing.T, s *outage, restarts bool, further int) (lost 
 
 // TestLateWrites delays each write of a node in turn, until after later writes and even a restart.
 func TestLateWrites(t *testing.T) {
-	skipIfShort(t, "starts hundreds of nodes")
+	shortrun.Skip(t, "starts hundreds of nodes")
 	for n, isReached := 1, true; isReached; n++ {
 		for _, restarts := range []bool{false, true} {
 			for _, further := range []int{0, 2} {

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -37,7 +38,7 @@ func TestPendingChangesReleaseOverwrittenValues(t *testing.T) {
 // TestMemoryWhileStoreIsDown writes values that last for ten writes, while the store is full, or takes almost half a minute for each Put.
 // The node must keep none of the ended values, and must store the right entries once the store works again.
 func TestMemoryWhileStoreIsDown(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	for fault, state := range map[string]volumeState{"full": {capacity: 1}, "slow": {putTime: 25 * time.Second}} {
 		for _, end := range []string{"deleted", "expired", "overwritten", "overwritten and awaited"} {
 			t.Run(fault+"/"+end, func(t *testing.T) {
@@ -81,7 +82,7 @@ func TestMemoryWhileStoreIsDown(t *testing.T) {
 // TestMemoryOfShortLivedKeys creates and deletes many keys while the store is full, or while one Put stalls. The deletion of
 // an entry that the store holds must survive them, although the node evicts its tombstone.
 func TestMemoryOfShortLivedKeys(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	full, stalled := volumeState{capacity: 1}, volumeState{putTime: 25 * time.Second}
 	cases := [][]volumeState{{full, stalled}, {full}, {stalled}}
 	for _, faults := range sized(cases[:1], cases[:1], cases) {
@@ -119,7 +120,7 @@ func TestMemoryOfShortLivedKeys(t *testing.T) {
 // TestStoreDropsEvictedTombstones deletes many short keys next to a few large values. The tombstones are small in the
 // Store, but a node that starts has to hold all of them in memory.
 func TestStoreDropsEvictedTombstones(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(storage.Memory)
 		cfg := nodetest.PersistentConfig(net, 1, store)

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // Package overlaptest has most tests of two processes on one store. These need access to the node, or to its peers.
@@ -102,7 +103,7 @@ func TestOverlapInCluster(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "bans" {
-				skipIfShort(t, "one case suffices")
+				shortrun.Skip(t, "one case suffices")
 			}
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				p := &patient{t: t, net: net, store: &troubledStore{journalStore: newJournalStore()}, want: map[string]string{}}

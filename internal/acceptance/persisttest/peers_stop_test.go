@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -130,7 +131,7 @@ func TestStopStoresCurrentPeers(t *testing.T) {
 // TestStopStoresOtherMembers stops a node that has fewer links than the number of addresses it may persist. It must
 // fill the list with other members.
 func TestStopStoresOtherMembers(t *testing.T) {
-	skipIfShort(t, "starts thirty nodes")
+	shortrun.Skip(t, "starts thirty nodes")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		for id := gossip.NodeID(2); id <= 30; id++ {
 			start(t, config(net, id))
@@ -199,7 +200,7 @@ func TestStopWhenPersistingPeersFails(t *testing.T) {
 // TestLeaveReturnsWhileOthersLeave makes most nodes write, leave and stop within milliseconds. Leave must not wait
 // for a peer that has itself left.
 func TestLeaveReturnsWhileOthersLeave(t *testing.T) {
-	skipIfShort(t, "runs many scenarios")
+	shortrun.Skip(t, "runs many scenarios")
 	for round := range 10 {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			const all, stay = 16, 4

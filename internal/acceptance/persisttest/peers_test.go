@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -324,7 +325,7 @@ func (s *peersStore) Put(ctx context.Context, key string, value []byte) error {
 // TestPeersAreStoredRarely checks that peer addresses are persisted about once a minute under churn, and not at all
 // while nothing changes.
 func TestPeersAreStoredRarely(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(peersStore)
 		cfg := config(net, 1)

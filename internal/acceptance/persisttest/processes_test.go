@@ -17,6 +17,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
@@ -30,7 +31,7 @@ const childNodeEnv = "GRAPEVINE_KEEPER"
 // TestKeptInfosSurviveAllProcesses stops all five processes of a cluster and restarts them. Every entry must be
 // restored with its timestamp. GRAPEVINE_KEPT sets the number of entries.
 func TestKeptInfosSurviveAllProcesses(t *testing.T) {
-	skipIfShort(t, "starts and kills real processes")
+	shortrun.Skip(t, "starts and kills real processes")
 	if args := os.Getenv(childNodeEnv); args != "" {
 		runChildNode(t, strings.Fields(args))
 		return

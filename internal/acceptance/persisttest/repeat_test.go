@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // manySegments is a history after which the store has so many segments that a node does not list them before each write.
@@ -22,7 +23,7 @@ var manySegments = history{to: 500, key: distinctKeys, size: sizeOf(1)}
 // TestRepeatedWriteBehindIntactSegment loses the segment of a write, but not the next one. The node's last segment is then intact, so
 // only a List shows that a repetition of the write must not be confirmed yet.
 func TestRepeatedWriteBehindIntactSegment(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	version := time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)
 	for name, c := range map[string]struct {
 		opts  gossip.WriteOptions
@@ -65,7 +66,7 @@ func TestRepeatedWriteBehindIntactSegment(t *testing.T) {
 
 // TestOrdinaryWritesRarelyList counts the calls of List for writes with Stored, each of which follows some other use of the node.
 func TestOrdinaryWritesRarelyList(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	// Each function prepares a use of g, and returns its step.
 	uses := map[string]func(t *testing.T, g *gossip.Gossip) func(key string){
 		"same value": func(t *testing.T, g *gossip.Gossip) func(string) {

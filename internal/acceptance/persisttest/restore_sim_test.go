@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // persistentHost is a simulated node that persists entries. If it is banned, its Run blocks until it is stopped
@@ -31,7 +32,7 @@ func (h persistentHost) Run(ctx context.Context) error {
 // hour. A client reads, updates and deletes on each host as soon as WaitRestored returns. It must find every
 // persisted entry, its writes must win, and a banned node must receive none of them.
 func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
-	skipIfShort(t, "runs many scenarios")
+	shortrun.Skip(t, "runs many scenarios")
 	gossiptest.RunSeeds(t, sized(2, 2, 10), func(s *gossiptest.Sim) {
 		const hosts, barred, rounds = 5, 4, 4
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) persistentHost {

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A backend lists the living backends in a view, and in a map that it derives from the view's changes.
@@ -86,7 +87,7 @@ func wantBackends(s *gossiptest.Sim, c *gossiptest.Cluster[*backend], entries in
 // TestSkipGoneAfterRestartOfAll checks that restored entries stay in the cluster, but out of a view with SkipGone, even if
 // their writer returns under its old ID.
 func TestSkipGoneAfterRestartOfAll(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	gossiptest.RunSeeds(t, sized(1, 1, 2), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 3, startBackend)
 		for i := range 3 {
@@ -148,7 +149,7 @@ func TestSkipGoneAfterRestartInPartition(t *testing.T) {
 // TestKeepWhenCutOffAfterRestart restarts a node while it is cut off. It must keep the restored backends until it can find out
 // that one of them has gone. No event tells it, because no running node remembers that backend.
 func TestKeepWhenCutOffAfterRestart(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	for restorer := range 2 {
 		gossiptest.RunSeeds(t, sized(1, 1, 2), func(s *gossiptest.Sim) {
 			c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *backend {

@@ -11,13 +11,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
 // TestWriteAmplificationIsBounded makes small, frequent changes on a node that persists 20 MB. Each change may cost
 // at most twice its size plus 4 KiB, and the number of segments must stay small.
 func TestWriteAmplificationIsBounded(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	for _, tt := range []struct{ size, keys int }{{10, 600}, {20_000, 600}, {20_000, 25}, {20_000, 12}} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			db := newDatabase(nil)
@@ -94,7 +95,7 @@ func TestCrashWhileMergingSegments(t *testing.T) {
 // TestTombstonesKeepAgingInMergedSegments merges segments many hours after 50 deletions of ephemeral entries. After a restart,
 // the node must garbage-collect the tombstones when their retention ends. A crash during the merge must not make it do so early.
 func TestTombstonesKeepAgingInMergedSegments(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		db := newDatabase(nil)
 		var crashes []map[string]string
@@ -213,7 +214,7 @@ func TestFailedWriteLeavesNoStaleSegments(t *testing.T) {
 // TestStoreStaysSmallAfterManyDeletions restarts a node that has persisted more tombstones than Limits.Infos, and
 // then overwrites the same keys many times. The size of the Store must stay bounded.
 func TestStoreStaysSmallAfterManyDeletions(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		db := newDatabase(nil)
 		store := db.Connect(nil, nil)

@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // In these tests, a rewrite takes at least six seconds, which is more than a shutdown allows.
@@ -50,7 +51,7 @@ func bloat(t *testing.T, g *gossip.Gossip) {
 
 // TestStopAfterBurst stops a node right after a burst, of which only the last moment needs to be stored.
 func TestStopAfterBurst(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	const jobs = 1000
 	for _, kind := range []string{"overwrites", "churn", "churn and a pause", "churn during a compaction"} {
 		t.Run(kind, func(t *testing.T) {
@@ -98,7 +99,7 @@ func TestStopAfterBurst(t *testing.T) {
 
 // TestBurstKeepsDeletionOfUnseenValue creates and deletes a key during the write that finds another process's value of it.
 func TestBurstKeepsDeletionOfUnseenValue(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const key = "kept:gone:old"
 		v := new(volume)
@@ -123,7 +124,7 @@ func TestBurstKeepsDeletionOfUnseenValue(t *testing.T) {
 }
 
 func TestHotKeyAfterBurst(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		v := new(volume)
 		g, _ := startFilled(t, nodetest.PersistentConfig(net, 1, v), slowEntries, slowSize)
@@ -142,7 +143,7 @@ func TestHotKeyAfterBurst(t *testing.T) {
 
 // TestChangesPassARewrite checks the two seconds that a crash may lose, during each kind of rewrite that a healthy store needs.
 func TestChangesPassARewrite(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	for _, cause := range []string{"overwrites", "overwrites in a directory", "clock step"} {
 		for _, isAwaited := range []bool{false, true} {
 			t.Run(fmt.Sprint(cause, "/awaited=", isAwaited), func(t *testing.T) {
@@ -197,7 +198,7 @@ func TestChangesPassARewrite(t *testing.T) {
 
 // TestRewriteKeepsUp overwrites the entries faster than the store can take them, with a caller always waiting.
 func TestRewriteKeepsUp(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const count = 50
 		v := new(volume)
@@ -217,7 +218,7 @@ func TestRewriteKeepsUp(t *testing.T) {
 
 // TestStopDuringRequiredRewrite stops a node whose clock has stepped. The rewrite takes too long, but must not cost the last change.
 func TestStopDuringRequiredRewrite(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		v, clock := new(volume), nodetest.NewWallClock(0)
 		cfg := nodetest.PersistentConfig(net, 1, v)

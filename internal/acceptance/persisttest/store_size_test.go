@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
@@ -45,7 +46,7 @@ func TestOnlyFilestoreDeletesEarly(t *testing.T) {
 
 // TestPeakSizeOfDirectory overwrites keys in turn, at a steady rate. With GRAPEVINE_FULL=1, it measures each load for its whole duration.
 func TestPeakSizeOfDirectory(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	ttl, stored := gossip.WriteOptions{TTL: time.Minute}, gossip.WriteOptions{Stored: true}
 	for _, tt := range []struct {
 		name             string
@@ -88,7 +89,7 @@ func TestPeakSizeOfDirectory(t *testing.T) {
 
 // TestWritesToNearlyFullDirectory keeps overwriting entries that fit into their volume.
 func TestWritesToNearlyFullDirectory(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	const count, size = 1400, 10_000
 	for _, tt := range []struct{ percent, rate int }{{90, 1}, {90, 10}, {50, 10}, {50, 100}, {25, 100}} {
 		t.Run(fmt.Sprintf("%d%% full, %d per second", tt.percent, tt.rate), func(t *testing.T) {
@@ -110,7 +111,7 @@ func TestWritesToNearlyFullDirectory(t *testing.T) {
 
 // TestStopOnSmallDirectory changes each key every five seconds, on a volume of four times the data.
 func TestStopOnSmallDirectory(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const count, size = 200, 10_000
 		v := new(volume)
@@ -137,7 +138,7 @@ func TestStopOnSmallDirectory(t *testing.T) {
 
 // TestShortRuns runs a job every five minutes, whose result expires after ten. The store may also hold entries that never change.
 func TestShortRuns(t *testing.T) {
-	skipIfShort(t, "needs many starts")
+	shortrun.Skip(t, "needs many starts")
 	for _, tt := range []struct {
 		name                        string
 		isLocal, isAwaited, crashes bool
@@ -198,7 +199,7 @@ func TestShortRuns(t *testing.T) {
 // TestLostSegmentOfFullStore loses a segment, and lets another file take a part of its room. The lost entries must return even if that
 // takes the room for compactions, and even if more changes are pending than could ever fit.
 func TestLostSegmentOfFullStore(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	const count, size = 1400, 10_000
 	for _, tt := range []struct{ lost, free, pending, deletedTenths int }{
 		{1, 2e6, 0, 1}, {1, 100e3, 0, 1}, {1, -500e3, 0, 3}, {1, -500e3, 300, 3}, {1, -900e3, 0, 5}, {2, -850e3, 0, 5},
@@ -243,7 +244,7 @@ func TestLostSegmentOfFullStore(t *testing.T) {
 // TestFullStoreWithoutSpare deletes entries from a store whose room for compactions another file has taken. The compaction must not
 // begin with small segments that grow, or that free nothing.
 func TestFullStoreWithoutSpare(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		v := new(volume)
 		g, _ := startFilled(t, nodetest.PersistentConfig(net, 1, v), 1400, 10_000)

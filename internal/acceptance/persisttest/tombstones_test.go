@@ -12,13 +12,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
 // TestCollectedTombstonesArePersisted deletes 20 persisted entries in ways that make the node garbage-collect the
 // tombstones before it can persist them. The entries must still be gone after a restart.
 func TestCollectedTombstonesArePersisted(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	const infos = 20
 	for _, tt := range []struct {
 		name   string

@@ -10,13 +10,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
 // TestEntriesArePersistedOnce measures a node's writes to its Store. A burst must persist each entry once, and a
 // later change must cost about one Put.
 func TestEntriesArePersistedOnce(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var memory storage.Memory
 		puts, size := 0, 0

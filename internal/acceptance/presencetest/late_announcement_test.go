@@ -5,14 +5,14 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // TestSuspendedPodDoesNotBringUsersBack suspends pod 1 until the withdrawals of 20 users have expired. An unrelated key with a TTL of
 // more than a day expires on the other pods meanwhile, so pod 1 resends all writes of pod 0 that it holds (rule G8), including the
 // entries of those users. The other pods saw the logouts, and must reject the entries (rule G12).
 func TestSuspendedPodDoesNotBringUsersBack(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates two hours")
+	shortrun.Skip(t, "simulates two hours")
 	playWithLaptop(t, 4, nil, func(l laptop) {
 		yesterday := time.Now().Add(-24 * time.Hour) // the TTL counts from the version
 		opts := &gossip.WriteOptions{Version: yesterday, TTL: 24*time.Hour + 30*time.Minute}

@@ -12,7 +12,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
@@ -90,7 +89,7 @@ func (t *sleeperTimer) postpone() bool {
 
 // TestMemberIsSuspendedWhileUsersLogOut suspends pod 1. It must either learn of the logouts or warn, and not warn needlessly.
 func TestMemberIsSuspendedWhileUsersLogOut(t *testing.T) {
-	nodetest.SkipIfShort(t, "simulates many hours")
+	shortrun.Skip(t, "simulates many hours")
 	const long = 62 * time.Minute
 	for name, tt := range map[string]struct {
 		pods      int

@@ -173,7 +173,7 @@ func TestLongOutageIsReported(t *testing.T) {
 
 // TestReturningNodeEvictsToo has a backlog that takes several frames, and that exceeds the returning pod's budget.
 func TestReturningNodeEvictsToo(t *testing.T) {
-	nodetest.SkipIfShort(t, "sends megabytes")
+	shortrun.Skip(t, "sends megabytes")
 	play(t, 2, []option{limits(gossip.Limits{Bytes: 1 << 20}, 0), limits(gossip.Limits{Tombstones: 100}, 1)}, func(f fleet) {
 		leave := f.connect(0, "online:", 20)
 		f.s.RunFor(time.Second)
@@ -193,7 +193,7 @@ func TestReturningNodeEvictsToo(t *testing.T) {
 // TestMissedLogoutsDoNotSpread lets both sides of a partition fill up while pod 2 lists users who have left. Once there is room,
 // the pods ask each other for old writes again.
 func TestMissedLogoutsDoNotSpread(t *testing.T) {
-	nodetest.SkipIfShort(t, "fills three nodes")
+	shortrun.Skip(t, "fills three nodes")
 	play(t, 3, []option{limits(gossip.Limits{Bytes: 128 << 10, Tombstones: 100})}, func(f fleet) {
 		leave := f.connect(0, "online:", 20)
 		f.s.RunFor(time.Second)

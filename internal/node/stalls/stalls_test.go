@@ -9,8 +9,7 @@ import (
 )
 
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // recording returns a Watchdog, and a function that fails the test unless the warnings since its last call are those in want.

@@ -146,8 +146,7 @@ func (n *fakeNode) run(d time.Duration) {
 	const tick = 10 * time.Millisecond
 	n.drain()
 	for range d / tick {
-		time.Sleep(tick)
-		synctest.Wait()
+		synctest.Sleep(tick)
 		n.drain()
 	}
 }

@@ -35,14 +35,6 @@ func Must(t T, err error) {
 	}
 }
 
-// SkipIfShort skips a slow test under -short. The reason says what makes it slow.
-func SkipIfShort(t testing.TB, reason string) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("skipped with -short: " + reason)
-	}
-}
-
 // Bubble runs f in a testing/synctest bubble, with a network that has one millisecond of latency. Because nodes
 // always have timers running, a stuck test would advance fake time forever instead of deadlocking, so Bubble panics
 // after a simulated month.
@@ -57,8 +49,7 @@ func Bubble(t *testing.T, f func(t *testing.T, net *gossiptest.Network)) {
 
 // Pass advances the bubble's fake time by d and waits until all goroutines are blocked.
 func Pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // Config returns the configuration of a node of the cluster "test" that listens on net, at "n1" if id is 1. Node 1
