@@ -1,5 +1,5 @@
 // Package gossiptest provides tools for testing distributed applications in virtual time, whether or not they use
-// a gossip node. docs/testing.md introduces them with examples, and docs/reference/testing.md has their exact rules.
+// a gossip node. docs/testing.md and docs/simulator.md introduce them with examples.
 //
 // # Simulating a cluster
 //
@@ -7,7 +7,7 @@
 // starts your application, with its own goroutines, on several simulated hosts. [Sim.Chaos] and [Sim.Faults]
 // crash, pause and partition the hosts. [Cluster.Converged], [Sim.Eventually] and [Sim.Always] assert what must
 // hold. When a run fails, Run reports a minimal set of faults that causes the failure and the command that
-// reproduces it. See "Failure reports" in docs/reference/testing.md for what else a report lists.
+// reproduces it.
 //
 // Each [Host] gives the application a network, a clock and storage. [Host.Config] configures a gossip node.
 // A [Database] is one store for several hosts, whose calls can fail, stall or take effect late.
@@ -36,7 +36,8 @@
 // A simulation fails if a function passed to [Sim.At] never runs, or if none of its faults has an effect; see [Sim.AllowNoEffect].
 // A test can still pass because one of its steps had no effect, such as a partition with all nodes on one side. This package
 // warns about such steps when the test ends, and names the remedy. "go test ./..." hides the warnings of a test that
-// passes, so read them with -v. See "Warnings" in docs/reference/testing.md for the list, and for those that can fail a test.
+// passes, so read them with -v. See "Warnings" in docs/simulator.md for the remedies. A skipped test gets no warnings, and
+// those about a network, a Weather or the clocks of nodes need a node that StartNode, NetworkHost, NewNode or Start runs.
 //
 // # Faults on real transports
 //

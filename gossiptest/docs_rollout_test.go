@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// This file contains the rolling update shown in docs/testing.md, and tests of what the page says about it.
+// This file contains the rolling update shown in docs/simulator.md, and tests of what the page says about it.
 
 // A Gateway shares a table of API keys with the other pods.
 type Gateway struct{ *grapevine.Node }

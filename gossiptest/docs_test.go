@@ -22,7 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// This file contains the code shown in docs/testing.md, and tests of its advice.
+// This file contains the code shown in docs/simulator.md and docs/testing.md, and tests of their advice.
 
 // Orders replicates the set of paid orders to every server.
 type Orders struct {

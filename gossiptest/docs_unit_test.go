@@ -18,7 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// This file contains more of the code shown in docs/testing.md, and tests of its advice.
+// This file contains more of the code shown in docs/testing.md and docs/simulator.md, and tests of their advice.
 
 func TestLeaseExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

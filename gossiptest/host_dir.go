@@ -39,7 +39,9 @@ func (d *dirs) path(host, version int) string {
 //
 // Disk I/O takes real time. Setting TMPDIR=/dev/shm can make tests of databases several times faster.
 //
-// See "Directories" in docs/reference/testing.md for what a crash or a power loss does to the files.
+// A crash keeps everything that was written, except that with the runtime overlay and without Sim.Machines, it may lose what was not
+// synced. With Sim.Machines, a crash also closes every file in the directory, even those that the test has opened, and only a power
+// loss loses data; see [FileSystem].
 func (h *Host) Dir() string {
 	s := h.sim
 	if m, ok := s.machines(); ok {

@@ -19,7 +19,8 @@ import (
 // fault crashes the host before that, Add waits for its restart. It returns early if the test itself takes the host down.
 // To start several hosts concurrently, give each call its own [Sim.At].
 //
-// The faults of [Sim.Chaos] cover the host, even if Chaos was called earlier.
+// The faults of [Sim.Chaos] cover the host, even if Chaos was called earlier, unless [Sim.Quiet] or [Cluster.Converged] has returned
+// since. Faults name the host by its [Host.Index], which differs from the result if there are several clusters.
 func (c *Cluster[A]) Add() int {
 	i := c.grow(func(sl *slot[A]) { sl.isAdding.Store(true) })
 	defer c.slot(i).isAdding.Store(false)
@@ -58,6 +59,7 @@ func (c *Cluster[A]) willStart(i int) bool {
 
 // Remove takes the i'th host out of [Host.Resolver], and stops it for good, as [Cluster.Stop] does. No fault restarts the host,
 // [Cluster.Start] does nothing for it, and [Cluster.Converged] ignores it. The other hosts keep their indexes.
+// [fault.Wipe] spares the host's store, which another host may have taken over. A later [Sim.Chaos] omits the host if at least two remain.
 //
 // The host is removed in any case, and a nil error means that it has stopped cleanly. Another node has then received the writes of
 // its node, but may still be storing them. Remove returns an error if:

@@ -46,7 +46,7 @@ func TestOrdersConverge(t *testing.T) {
 }
 
 // TestSameFailure checks that a failure report is identical, except for wall times, with one CPU, with two, and
-// under the race detector. It also checks the copy of the report in docs/testing.md. The race detector is used only
+// under the race detector. It also checks the copy of the report in docs/simulator.md. The race detector is used only
 // with GRAPEVINE_FULL=1, because that build is slow.
 func TestSameFailure(t *testing.T) {
 	if testing.Short() {
@@ -87,7 +87,7 @@ func TestSameFailure(t *testing.T) {
 			t.Errorf("GOMAXPROCS=%s %s (+) gives another text than GOMAXPROCS=1 (-) on %s:\n%s", c.procs, filepath.Base(c.binary), runtime.GOARCH, d)
 		}
 	}
-	docs, err := os.ReadFile(filepath.Join("..", "docs", "testing.md"))
+	docs, err := os.ReadFile(filepath.Join("..", "docs", "simulator.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestSameFailure(t *testing.T) {
 	shown = strings.Replace(shown, "$' .\n", "$' github.com/grapevine-go/grapevine/gossiptest\n", 1)
 	for line := range strings.Lines(walls.ReplaceAllString(shown, "(wall time)")) {
 		if line = strings.TrimSpace(line); line != "..." && !strings.Contains(first, line) {
-			t.Errorf("docs/testing.md shows this line, which is not printed: %s", line)
+			t.Errorf("docs/simulator.md shows this line, which is not printed: %s", line)
 		}
 	}
 	for _, part := range []string{"not converged within 10s", "minimal faults that reproduce the failure (1 of 12 kept", "s.Faults(fault.Fault{", "replay: GOSSIPTEST_SEED=", "saved, and replayed first from now on: testdata"} {

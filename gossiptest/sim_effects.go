@@ -23,7 +23,16 @@ import (
 //	s.AllowNoEffect()
 //	s.At(time.Minute, func() { s.Fatal("the rollout is too slow") })
 //
-// A call in any run applies to all runs of the test. See "Tests that check nothing" in docs/reference/testing.md for the exact rules.
+// A call in any run applies to all runs of the test. Run judges the runs together, because a random time or fault may miss with some
+// seeds, and with GOSSIPTEST_SEED it only warns. Calls of At with the same function and call stack count as one, so a loop may
+// schedule some of its calls after the end. Steps such as [Cluster.Partition] are not faults. A fault has no effect in these cases:
+//
+//   - The test returns before it begins.
+//   - It has no For and stops no host, or its Amount changes nothing.
+//   - None of its hosts is up when it would stop them. Wipe, Silence and PowerLoss also affect a host that is down but not removed.
+//   - It is of another kind, and none of its hosts, or none on one side of it, is up while it lasts.
+//   - It is a StoreTorn or StoreLost, and none of its hosts crashes while it lasts.
+//   - The run never uses what it acts on: the simulated network, or the store, resolver or clock of its hosts.
 func (s *Sim) AllowNoEffect() { s.allowsNoEffect.Store(true) }
 
 // An effect records whether something that the test has scheduled has happened.

@@ -38,8 +38,12 @@ const (
 //
 // Call applications through [Cluster.Ask], because a direct call may wait forever for a killed goroutine.
 //
-// See "Machines" in docs/reference/testing.md for what a crash does to state that hosts share, and for the effects of
-// the other faults.
+// Hosts share package-level state, such as loggers. A crash therefore unlocks the mutexes that the host held, and a sync.Once that it
+// was executing runs again. Nothing else is undone: a token that the host took from a shared channel is lost, and so is a goroutine
+// that a library started there for the whole program. The goroutines of a paused host keep their locks.
+//
+// [fault.Clock] also sets the wall clock of package time, but neither timers nor monotonic readings, so call Round(0) on a time that
+// hosts exchange through memory. [fault.Drift] affects only [Host.Clock]. Only [fault.PowerLoss] and [Cluster.PowerOff] lose data in Host.Dir.
 func (s *Sim) Machines(m MachineModel) {
 	switch {
 	case m.FileSystem > StrictPOSIX:

@@ -12,8 +12,12 @@
 //
 // To return an iterator from a mock, use slices.Values or maps.All. Construct members with a literal and
 // Member.WithMeta, and events with events.MakeEvent and events.MakeGap. To test a handler, get it from the call of
-// Handle with DoAndReturn. Code that takes the concrete types needs a real node, which gossiptest.StartNode runs in
-// memory.
+// Handle with DoAndReturn.
+//
+// Codecs run outside the node, so a mock sees encoded bytes. Key.Read calls its GetInfo, ReadFamily calls Infos, Follow calls
+// Watch, and Method.Query calls Members and then Call. Code that takes the concrete types needs a real node, which
+// gossiptest.StartNode runs in memory. That includes Key.WaitFor, Key.SetAll, ReadyHandler, OperatorHandler and grpcresolver.New.
+// Only a real node can supply an events.Position.
 //
 // [MockRoster] has the methods of a *presence.Roster. Let its Enter return the result of presence.MakeSession, whose
 // functions see the calls of Update and Leave.
@@ -43,7 +47,8 @@
 //
 // [Info] matches an entry (called an info in the API), and [Frame] matches a frame that carries one. They work with
 // the mocks in this package and with mocks that mockgen generates for your own interfaces. The matchers for single
-// properties, such as [Key] and [Value], also match plain keys and values.
+// properties, such as [Key] and [Value], also match plain keys and values. A matcher that expects a gossip.Info,
+// such as gomock.Cond, never matches inside [Info], so combine the two with gomock.All.
 //
 // With go.uber.org/mock, the matchers of either module work in the mocks of the other, but the mocks in this package need a
 // controller from [NewController], and gomock.InOrder from github.com/golang/mock.

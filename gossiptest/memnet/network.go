@@ -52,7 +52,12 @@ import (
 // endpoint and not to a Name. Faults ignore the network name of an address. Dial accepts only real addresses.
 //
 // If package gossiptest runs a node on the network, it fails the test at its end if a fault has named only nodes that never
-// existed, and warns about other faults that have missed. See "Faults of unknown nodes" in docs/reference/testing.md.
+// existed, and warns about other faults that have missed. A fixture may describe more nodes than one test starts, so the test
+// does not fail in these cases:
+//
+//   - Another call of the same loop names a real node.
+//   - Every real node has been passed in the same place to the same method, other than Partition.
+//   - A parent test has made the call before any node started.
 //
 // # Determinism
 //

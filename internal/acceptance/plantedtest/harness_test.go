@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// recommended returns the chaos that docs/testing.md recommends. Its faults end within 20 seconds.
+// recommended returns the chaos that docs/simulator.md recommends. Its faults end within 20 seconds.
 func recommended() fault.Chaos { return fault.Chaos{Profile: fault.Realistic} }
 
 func full() bool { return os.Getenv("GRAPEVINE_FULL") != "" }

@@ -73,17 +73,20 @@ func TestReadme(t *testing.T) {
 	}
 }
 
-// TestTestingPage checks that the snippets in docs/testing.md match compiled test code.
-func TestTestingPage(t *testing.T) {
+// TestTestingPages checks that the snippets in docs/testing.md and docs/simulator.md match compiled test code.
+func TestTestingPages(t *testing.T) {
 	sources := []string{
 		"gossiptest/docs_test.go", "gossiptest/docs_rollout_test.go", "gossiptest/docs_unit_test.go", "gossiptest/gossipmock/shop_test.go",
+		"gossiptest/broker_example_test.go", "gossiptest/database_example_test.go", "gossiptest/deployment_example_test.go",
 	}
-	for _, err := range doccheck.Shown(root, "docs/testing.md", sources...) {
-		t.Error(err)
+	for _, page := range []string{"docs/testing.md", "docs/simulator.md"} {
+		for _, err := range doccheck.Shown(root, page, sources...) {
+			t.Error(err)
+		}
 	}
 }
 
-// TestGuide checks that the snippets in the guide and the reference match runnable examples.
+// TestGuide checks that the snippets in the pages on the topics match runnable examples.
 func TestGuide(t *testing.T) {
 	sources, err := doccheck.Files(root, "_test.go")
 	if err != nil {
@@ -95,10 +98,7 @@ func TestGuide(t *testing.T) {
 	topics := []string{"docs/entries.md", "docs/durability.md", "docs/limits.md", "docs/lifecycle.md", "docs/failures.md", "docs/patterns.md",
 		"docs/cluster.md", "docs/brokers.md", "docs/calls.md", "docs/events.md", "docs/presence.md", "docs/ratelimit.md",
 		"docs/from-memberlist.md", "docs/from-others.md", "docs/operations.md", "docs/logs.md", "docs/recovery.md"}
-	for _, page := range pages(t, root) {
-		if dir := path.Dir(page); dir != "docs/guide" && dir != "docs/reference" && !slices.Contains(topics, page) {
-			continue
-		}
+	for _, page := range topics {
 		for _, err := range doccheck.Shown(root, page, sources...) {
 			t.Error(err)
 		}

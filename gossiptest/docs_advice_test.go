@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// This file contains the code shown in docs/reference/testing.md.
+// This file contains the code to which docs/simulator.md links, and the filter in the comment of InfoOptions.
 
 // greeter is a service that uses a node, but does not run it.
 type greeter struct{ node *gossip.Gossip }
