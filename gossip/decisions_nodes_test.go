@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -65,8 +66,8 @@ func TestD21NoIOUnderLocks(t *testing.T) {
 			}),
 			resolver.Static(transport.MakeAddr("mem", "hangs")),
 		}
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-			OnDial: func(context.Context, transport.Addr) (transport.Link, error) {
+		cfg.Transport = &gossipfake.Transport{Base: cfg.Transport,
+			DialFunc: func(context.Context, transport.Addr) (transport.Link, error) {
 				<-free
 				return nil, transport.ErrClosed
 			}}

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -112,7 +113,14 @@ func TestD17ShutdownIsBounded(t *testing.T) {
 				return nil, errors.New("too late")
 			}}
 		const putsOfStart = 3 // the two copies of the closed index, and the incarnation
-		cfg.Store = &nodetest.BrokenStore{OnPut: func() error { hang(); return nil }, First: putsOfStart}
+		var memory storage.Memory
+		var puts atomic.Int64
+		cfg.Store = &gossipfake.Store{Base: &memory, PutFunc: func(ctx context.Context, key string, value []byte) error {
+			if puts.Add(1) > putsOfStart {
+				hang()
+			}
+			return memory.Put(ctx, key, value)
+		}}
 		cfg.Observer = &gossip.Observer{InfoRefused: func(string, error) { hang() }}
 		g, err := gossip.New(cfg)
 		if err != nil {
@@ -144,7 +152,9 @@ func TestD17ShutdownIsBounded(t *testing.T) {
 func TestRunReturnsIfTransportCloseHangs(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport, OnClose: func() error {
+		good := cfg.Transport
+		cfg.Transport = &gossipfake.Transport{Base: good, CloseFunc: func() error {
+			good.Close()
 			time.Sleep(time.Minute)
 			return errors.New("file is stuck")
 		}}

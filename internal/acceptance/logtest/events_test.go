@@ -188,8 +188,13 @@ func TestTooLargeFrameIsLoggedAsWarning(t *testing.T) {
 		cfg := config(net, 1)
 		log := recordLog(&cfg)
 		began := time.Now()
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-			OnAccept: func(link transport.Link) transport.Link {
+		good := cfg.Transport
+		cfg.Transport = &gossipfake.Transport{Base: good,
+			AcceptFunc: func() (transport.Link, error) {
+				link, err := good.Accept()
+				if err != nil {
+					return nil, err
+				}
 				return &gossipfake.Link{Base: link, RecvFunc: func() ([]byte, error) {
 					frame, err := link.Recv()
 					if err == nil && time.Since(began) > 5*time.Second {
@@ -197,7 +202,7 @@ func TestTooLargeFrameIsLoggedAsWarning(t *testing.T) {
 							transport.ErrFrameTooLarge)
 					}
 					return frame, err
-				}}
+				}}, nil
 			}}
 		start(t, cfg)
 		start(t, config(net, 2))

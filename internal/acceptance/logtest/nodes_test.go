@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -33,7 +34,7 @@ func TestLogTellsLocalNodeAndPeerApart(t *testing.T) {
 		cfg.Resolvers = []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) {
 			return nil, errors.New("out of order")
 		})}
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport, OnClose: func() error { return errors.New("stuck") }}
+		cfg.Transport = failsToClose(cfg.Transport)
 		local := nodetest.Launch(t, cfg)
 		pass(10 * time.Second)
 		join := func(id gossip.NodeID, change func(*gossip.Config)) *nodetest.Process {
@@ -115,4 +116,9 @@ func TestLogTellsLocalNodeAndPeerApart(t *testing.T) {
 			}
 		}
 	})
+}
+
+// failsToClose returns a transport whose Close closes tr, and returns an error.
+func failsToClose(tr transport.Transport) transport.Transport {
+	return &gossipfake.Transport{Base: tr, CloseFunc: func() error { return errors.Join(tr.Close(), errors.New("stuck")) }}
 }

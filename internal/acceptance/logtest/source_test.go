@@ -26,7 +26,7 @@ func TestLogNamesSource(t *testing.T) {
 		cfg.Resolvers = append(cfg.Resolvers, resolver.Func(func(context.Context) ([]transport.Addr, error) {
 			return nil, errors.New("out of order")
 		}))
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport, OnClose: func() error { return errors.New("stuck") }}
+		cfg.Transport = failsToClose(cfg.Transport)
 		g, stop := startStop(t, cfg)
 		if _, err := g.RegisterCallback("k", func(string, []byte) { panic("no") }); err != nil {
 			t.Fatal(err)

@@ -113,8 +113,8 @@ func TestStoreWithoutPeers(t *testing.T) {
 func dialCounter(cfg *gossip.Config, to string) *atomic.Int64 {
 	dials := new(atomic.Int64)
 	good := cfg.Transport
-	cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-		OnDial: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
+	cfg.Transport = &gossipfake.Transport{Base: good,
+		DialFunc: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
 			if addr.String() == to {
 				dials.Add(1)
 			}

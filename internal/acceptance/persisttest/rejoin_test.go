@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -68,8 +69,8 @@ func newRestart(t *testing.T, net *gossiptest.Network, seeds []resolver.Resolver
 
 func (r *restart) config(id gossip.NodeID, host string, seeds []resolver.Resolver) gossip.Config {
 	listener := r.net.Listen(host + ":1")
-	withoutNames := &nodetest.BrokenTransport{Transport: listener,
-		OnDial: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
+	withoutNames := &gossipfake.Transport{Base: listener,
+		DialFunc: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
 			return listener.Dial(ctx, addr.WithServerName(""))
 		}}
 	return gossip.Config{ClusterID: "test", NodeID: id, Seed: uint64(id), Transport: withoutNames, Resolvers: seeds}
@@ -117,8 +118,8 @@ func (r *restart) hasEntry() bool {
 // delayDials makes the dials to the given hosts take the time d.
 func delayDials(cfg *gossip.Config, d time.Duration, hosts ...string) {
 	good := cfg.Transport
-	cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-		OnDial: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
+	cfg.Transport = &gossipfake.Transport{Base: good,
+		DialFunc: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
 			if slices.Contains(hosts, strings.TrimSuffix(addr.String(), ":1")) {
 				select {
 				case <-time.After(d):

@@ -117,10 +117,10 @@ func TestRunFailsIfStoreCannotBeRead(t *testing.T) {
 			store storage.Store
 			want  error
 		}{
-			{name: "error", store: &nodetest.BrokenStore{OnGet: func() ([]byte, error) {
+			{name: "error", store: &gossipfake.Store{GetFunc: func(context.Context, string) ([]byte, error) {
 				return nil, broken
 			}}, want: broken},
-			{name: "panic", store: &nodetest.BrokenStore{OnGet: func() ([]byte, error) { panic("no disk") }}},
+			{name: "panic", store: &gossipfake.Store{GetFunc: func(context.Context, string) ([]byte, error) { panic("no disk") }}},
 		} {
 			cfg := config(net, 1)
 			cfg.Store = tt.store
@@ -141,7 +141,7 @@ func TestRunFailsIfStoreCannotBeRead(t *testing.T) {
 func TestStopBeforeStoreAnswersDropsCommands(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		cfg.Store = &nodetest.BrokenStore{OnGet: func() ([]byte, error) {
+		cfg.Store = &gossipfake.Store{GetFunc: func(context.Context, string) ([]byte, error) {
 			time.Sleep(3 * time.Second)
 			return nil, storage.ErrNotFound
 		}}
