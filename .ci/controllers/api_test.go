@@ -58,7 +58,7 @@ type container struct {
 		Name, Value string
 		ValueFrom   *struct {
 			FieldRef     struct{ FieldPath string }
-			SecretKeyRef *struct{}
+			SecretKeyRef *struct{ Key string }
 		}
 	}
 	Ports []struct {

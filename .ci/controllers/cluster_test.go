@@ -48,8 +48,11 @@ func newCluster(t *testing.T, cp *controlPlane, w *workload, prefersAvailability
 	}
 	id := int(clusters.Add(1))
 	namespace := fmt.Sprint(w.name, "-", id)
-	cp.createNamespace(t, namespace, zoned, w.hasStore)
+	cp.createNamespace(t, namespace, zoned, w.hasStore && !w.hasDatabase)
 	c.network = startNetwork(t, cp.api, id, namespace)
+	if w.hasDatabase {
+		startDatabase(t, c.network)
+	}
 	c.kubelet = startKubelet(t, cp.api, c.network)
 	c.load = startLoad(c)
 	t.Cleanup(func() {

@@ -4,10 +4,10 @@
 //
 //   - scenarios_test.go has the scenarios, and says which of them need an operator.
 //   - placement_test.go checks that the pods of all manifests are admitted, and spread over zones and machines.
-//   - cluster_test.go has the steps of the scenarios, workloads_test.go the two programs, and load_test.go the writes.
+//   - cluster_test.go has the steps of the scenarios, workloads_test.go the programs, and load_test.go the writes.
 //   - controlplane_test.go starts the control plane, and api_test.go is its client.
 //   - kubelet_test.go, worker_test.go and prober_test.go stand in for the kubelet, and sandbox_test.go for the runtime.
-//   - network_test.go stands in for the pod network and the cluster's DNS server.
+//   - network_test.go stands in for the pod network and the cluster's DNS server, and database_test.go runs PostgreSQL on it.
 package controllers
 
 import (

@@ -74,6 +74,7 @@ func testManifests(t *testing.T, cp *controlPlane) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no manifests: %v", err)
 	}
+	files = append(files, settings.manifest)
 	for i, file := range files {
 		text, err := os.ReadFile(file)
 		must(t, err)

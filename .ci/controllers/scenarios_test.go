@@ -28,11 +28,15 @@ var scenarios = []struct {
 	{name: "outage with two pods pending", run: func(c *cluster) { pendingPods(c, 2) }},
 }
 
-// TestScenarios takes both workloads through all scenarios, by default and with the choice of availability. It prints a
-// table that says which of them needed an operator.
+// TestScenarios takes the service and gossipd through all scenarios, by default and with the choice of availability. It prints a
+// table that says which of them needed an operator. The workload with a shared store has one scenario of its own.
 func TestScenarios(t *testing.T) {
 	cp := startControlPlane(t)
 	t.Run("manifests", func(t *testing.T) { testManifests(t, cp) })
+	t.Run("settings/scale to zero and back", func(t *testing.T) {
+		t.Parallel()
+		scaleToZero(newCluster(t, cp, settings, false))
+	})
 
 	const format = "%-8s %-13s %-29s %-9s %7v %7v"
 	var mu sync.Mutex // guards rows
@@ -106,6 +110,20 @@ func scaleToOne(c *cluster) {
 
 	c.kubectl("scale", c.workload.object, fmt.Sprint("--replicas=", replicas))
 	c.awaitHealthy(replicas)
+}
+
+// scaleToZero follows a rolling update, so that the database also has the stores of pods that have been replaced.
+func scaleToZero(c *cluster) {
+	rollingUpdate(c)
+	old := c.kubelet.pods()
+	c.kubectl("scale", c.workload.object, "--replicas=0")
+	c.awaitGone(old...)
+	before, _ := c.load.counts()
+
+	c.kubectl("scale", c.workload.object, fmt.Sprint("--replicas=", replicas))
+	c.awaitHealthy(replicas)
+	c.checkRequests()
+	c.t.Logf("the new pods have all %d writes that the earlier ones had acknowledged", before)
 }
 
 // evictAll evicts each pod as early as it can. The replacements take longer to start than the evicted pods take to stop,

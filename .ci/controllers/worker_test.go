@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// sharedKey is the content of every Secret. The manifests use Secrets only for the cluster's key.
+// sharedKey is the content of every Secret, except for the key "url", which leads to the database.
 const sharedKey = "q0l5Zk1x+3hYb0t9m2Vd8cR/7aJw4uNfE6sPiHgT1oA="
 
 // The tags of an image select how it behaves. Every other tag, such as "2", runs the program as it is.
@@ -156,6 +156,9 @@ func (w *worker) startContainer() error {
 	for _, e := range c.Env {
 		if e.ValueFrom != nil && e.ValueFrom.SecretKeyRef != nil {
 			e.Value = sharedKey
+			if e.ValueFrom.SecretKeyRef.Key == "url" {
+				e.Value = w.k.network.databaseURL()
+			}
 		} else if e.ValueFrom != nil {
 			if e.ValueFrom.FieldRef.FieldPath != "metadata.name" {
 				return fmt.Errorf("variable %s has a source that this kubelet does not implement", e.Name)

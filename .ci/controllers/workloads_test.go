@@ -13,17 +13,18 @@ import (
 
 // A workload is a program and its manifest.
 type workload struct {
-	name       string
-	manifest   string // the path of the file
-	object     string // the name of its controller's object for kubectl
-	image      string
-	choice     string // the flag that chooses availability, which the manifest has in a comment
-	reasonPort string // the port, after a colon, at which a waiting pod gives its reason
-	reasonPath string // the path of that request
-	reason     string // a part of the response
-	hasStore   bool   // whether the data survives the loss of all processes
-	hasSurge   bool   // whether an update starts a new pod before it stops an old one
-	hasPreStop bool   // whether a load balancer has time to stop sending requests to a terminating pod
+	name        string
+	manifest    string // the path of the file
+	object      string // the name of its controller's object for kubectl
+	image       string
+	choice      string // the flag that chooses availability, which the manifest has in a comment
+	reasonPort  string // the port, after a colon, at which a waiting pod gives its reason
+	reasonPath  string // the path of that request
+	reason      string // a part of the response
+	hasStore    bool   // whether the data survives the loss of all processes
+	hasDatabase bool   // whether the pods keep that data in PostgreSQL instead of on volumes
+	hasSurge    bool   // whether an update starts a new pod before it stops an old one
+	hasPreStop  bool   // whether a load balancer has time to stop sending requests to a terminating pod
 
 	// write makes write number n through a pod.
 	write func(c *cluster, to pod, n int) error
@@ -67,21 +68,43 @@ var gossipd = &workload{
 		if err != nil {
 			return err
 		}
-		var lost []write
-		for _, w := range acknowledged {
-			if !strings.Contains(text, fmt.Sprintf(`"config:%d"`, w.n)) {
-				lost = append(lost, w)
-			}
-		}
-		if len(lost) > 0 {
-			return fmt.Errorf("%d of %d keys are missing, such as config:%d from %s", len(lost), len(acknowledged), lost[0].n, lost[0].pod)
-		}
-		return nil
+		return checkListed(text, acknowledged)
 	},
 	bootstrap: func(c *cluster, p pod) {
 		_, err := c.kubelet.exec(p, "/gossipd", "bootstrap")
 		must(c.t, err)
 	},
+}
+
+// settings never waits for an operator, so it has no choice to make, and no reason to give.
+var settings = &workload{
+	name: "settings", manifest: "examples/plugins/deployment/kubernetes.yaml", object: "deployment/settings", image: "settings",
+	hasStore: true, hasDatabase: true, hasSurge: true, hasPreStop: true,
+	write: func(_ *cluster, to pod, n int) error {
+		_, err := fetch(clientFor("tcp", to.Status.PodIP+":8080"), "PUT", fmt.Sprint("http://settings/settings/config:", n), "value")
+		return err
+	},
+	verify: func(_ *cluster, at pod, acknowledged []write, _ int) error {
+		text, err := fetch(clientFor("tcp", at.Status.PodIP+":8080"), "GET", "http://settings/settings", "")
+		if err != nil {
+			return err
+		}
+		return checkListed(text, acknowledged)
+	},
+}
+
+// checkListed returns an error unless a list of entries in JSON has the key of each acknowledged write.
+func checkListed(list string, acknowledged []write) error {
+	var lost []write
+	for _, w := range acknowledged {
+		if !strings.Contains(list, fmt.Sprintf(`"config:%d"`, w.n)) {
+			lost = append(lost, w)
+		}
+	}
+	if len(lost) > 0 {
+		return fmt.Errorf("%d of %d keys are missing, such as config:%d from %s", len(lost), len(acknowledged), lost[0].n, lost[0].pod)
+	}
+	return nil
 }
 
 // controlAPI returns a client for the socket that gossipd creates in the volume "tmp".

@@ -21,6 +21,7 @@ plugins() {
 	has etcd || conda etcd
 	get_redis
 	get_postgres
+	has pg_dump psql || debian postgresql-client
 	compiler
 	export GRAPEVINE_FULL=1
 	lint_module examples/plugins

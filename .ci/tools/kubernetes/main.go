@@ -18,6 +18,7 @@ import (
 
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
+	networking "k8s.io/api/networking/v1"
 	disruption "k8s.io/api/policy/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -72,7 +73,7 @@ func check(path string) error {
 // checkManifest validates all documents of a manifest, and returns the number of its pod templates.
 func checkManifest(text []byte) (pods int, err error) {
 	types := runtime.NewScheme()
-	if err := errors.Join(apps.AddToScheme(types), core.AddToScheme(types), disruption.AddToScheme(types)); err != nil {
+	if err := errors.Join(apps.AddToScheme(types), core.AddToScheme(types), disruption.AddToScheme(types), networking.AddToScheme(types)); err != nil {
 		return 0, err
 	}
 	var errs []error
