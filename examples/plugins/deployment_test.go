@@ -21,18 +21,7 @@ func TestDeployment(t *testing.T) {
 		t.Skip("the test waits for takeovers in real time; set GRAPEVINE_FULL=1, and leave out -short")
 	}
 	t.Parallel()
-	program := buildDeployment(t)
-	var wg sync.WaitGroup // the runs mostly wait, so they need not wait for a processor each, as with t.Parallel
-	for name, run := range map[string]func(*testing.T, *fleet){"outages": testOutages, "large": testLarge, "failover": testLaggingStandby} {
-		wg.Go(func() {
-			t.Run(name, func(t *testing.T) {
-				f := newFleet(t, program, startServer(t, kindPostgres))
-				run(t, f)
-				t.Logf("%d confirmed writes", f.confirmed)
-			})
-		})
-	}
-	wg.Wait()
+	runFleets(t, map[string]func(*testing.T, *fleet){"outages": testOutages, "large": testLarge, "failover": testLaggingStandby})
 }
 
 func testOutages(t *testing.T, f *fleet) {

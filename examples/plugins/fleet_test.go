@@ -32,14 +32,24 @@ const (
 // podClient gives up on a pod that hangs, and keeps a connection for each concurrent writer.
 var podClient = &http.Client{Timeout: longPatience, Transport: &http.Transport{MaxIdleConnsPerHost: 16}}
 
-// buildDeployment returns the path of the program.
-func buildDeployment(t *testing.T) string {
-	t.Helper()
+// runFleets builds the program, and runs subtests that have a fleet and a database each. They mostly wait, so all of them run
+// concurrently, whereas t.Parallel would allow only one for each processor.
+func runFleets(t *testing.T, subtests map[string]func(*testing.T, *fleet)) {
 	program := filepath.Join(t.TempDir(), "deployment")
 	if output, err := exec.Command("go", "build", "-o", program, "./deployment").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, output)
 	}
-	return program
+	var wg sync.WaitGroup
+	for name, run := range subtests {
+		wg.Go(func() {
+			t.Run(name, func(t *testing.T) {
+				f := newFleet(t, program, startServer(t, kindPostgres))
+				run(t, f)
+				t.Logf("%d confirmed writes", f.confirmed)
+			})
+		})
+	}
+	wg.Wait()
 }
 
 // awaitLong is like eventually, for something that takes minutes.
@@ -97,7 +107,14 @@ func (f *fleet) launch(env ...string) *guideProcess {
 
 func (f *fleet) awaitReady(p *guideProcess) {
 	f.t.Helper()
-	awaitLong(f.t, func() error { return p.request("GET", "/ready", http.StatusOK, "") })
+	awaitLong(f.t, func() error {
+		select {
+		case <-p.exited:
+			f.t.Fatalf("a pod has ended with %v before it was ready", p.cmd.ProcessState)
+		default:
+		}
+		return p.request("GET", "/ready", http.StatusOK, "")
+	})
 }
 
 func (f *fleet) setPods(pods []*guideProcess) {
@@ -147,8 +164,8 @@ func (f *fleet) signal(signal syscall.Signal) {
 		check(f.t, p.cmd.Process.Signal(signal))
 	}
 	for _, p := range f.pods {
-		err := p.cmd.Wait()
-		if signal == syscall.SIGTERM && err != nil || signal == syscall.SIGKILL && p.cmd.ProcessState.Exited() {
+		receive(f.t, p.exited, "a pod to exit")
+		if state := p.cmd.ProcessState; signal == syscall.SIGTERM && !state.Success() || signal == syscall.SIGKILL && state.Exited() {
 			f.t.Errorf("a pod has ended with %v:\n%s", p.cmd.ProcessState, &p.output)
 		}
 	}

@@ -30,9 +30,13 @@ func buildGuideProgram(t *testing.T, name string) (program string) {
 	return program
 }
 
+// guideKey is the key of the programs' cluster.
+const guideKey = "a-key-that-only-this-test-knows"
+
 // A guideProcess is a running program of the guide.
 type guideProcess struct {
 	cmd    *exec.Cmd
+	exited chan struct{} // closed once cmd.ProcessState is set
 	output journal
 	addr   string // of its HTTP server, if it has one
 	admin  string // of its HTTP server for operators, if it has one
@@ -40,26 +44,31 @@ type guideProcess struct {
 
 func startGuideProgram(t *testing.T, program string, s *server, env ...string) *guideProcess {
 	t.Helper()
-	p := &guideProcess{cmd: exec.CommandContext(t.Context(), program), addr: closedPort(t), admin: closedPort(t)}
-	p.cmd.Env = append(env, "REDIS_URL="+s.url(), "CLUSTER_KEY=a key that only this test knows", "LISTEN="+p.addr, "ADMIN="+p.admin)
+	p := &guideProcess{cmd: exec.CommandContext(t.Context(), program), exited: make(chan struct{}), addr: closedPort(t), admin: closedPort(t)}
+	p.cmd.Env = append([]string{"REDIS_URL=" + s.url(), "CLUSTER_KEY=" + guideKey, "LISTEN=" + p.addr, "ADMIN=" + p.admin}, env...)
 	p.cmd.Stdout, p.cmd.Stderr = &p.output, &p.output
 	check(t, p.cmd.Start())
-	t.Cleanup(func() { _ = p.cmd.Wait() }) // the end of the test has killed it
+	go func() {
+		_ = p.cmd.Wait() // cmd.ProcessState has the result
+		close(p.exited)
+	}()
+	t.Cleanup(func() { <-p.exited }) // the end of the test has killed it
 	return p
 }
 
 func (p *guideProcess) stop(t *testing.T) {
 	t.Helper()
 	check(t, p.cmd.Process.Signal(syscall.SIGTERM))
-	if err := p.cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, &p.output)
+	receive(t, p.exited, "the program to stop")
+	if !p.cmd.ProcessState.Success() {
+		t.Fatalf("%v\n%s", p.cmd.ProcessState, &p.output)
 	}
 }
 
 func (p *guideProcess) kill(t *testing.T) {
 	t.Helper()
 	check(t, p.cmd.Process.Kill())
-	_ = p.cmd.Wait() // reports the signal
+	<-p.exited
 }
 
 // request returns an error unless the response has the given status, and contains text.

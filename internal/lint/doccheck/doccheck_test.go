@@ -83,6 +83,14 @@ func TestTestingPage(t *testing.T) {
 	}
 }
 
+// TestSharedStorePage checks that the snippets in docs/shared-store.md match its program and the test of its procedures.
+func TestSharedStorePage(t *testing.T) {
+	sources := []string{"examples/plugins/deployment/main.go", "examples/plugins/deployment_guide_test.go"}
+	for _, err := range doccheck.Shown(root, "docs/shared-store.md", sources...) {
+		t.Error(err)
+	}
+}
+
 // TestGuide checks that the snippets in the guide and the reference match runnable examples.
 func TestGuide(t *testing.T) {
 	sources, err := doccheck.Files(root, "_test.go")
