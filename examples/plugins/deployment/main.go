@@ -4,7 +4,7 @@
 //	export DATABASE_URL=postgres://user:password@127.0.0.1:5432/database
 //	export CLUSTER_KEY=$(openssl rand -hex 32) # create it once, and give the same key to all pods
 //	go run . &
-//	curl --retry 10 --retry-all-errors -f -X PUT -d green http://127.0.0.1:8080/settings/color
+//	curl -fs --retry 30 --retry-delay 1 --retry-all-errors -X PUT -d green http://127.0.0.1:8080/settings/color
 //	curl http://127.0.0.1:8080/settings/color
 //
 // The routes have no authentication. They are served at LISTEN, which is 127.0.0.1:8080 by default. kubernetes.yaml runs
