@@ -89,8 +89,8 @@ func (f *fleet) startBeside(cluster, storeName string, isShared bool) (*grapevin
 }
 
 func testBadSettings(t *testing.T, f *fleet) {
-	f.wantRefusal("set CLUSTER_KEY", "CLUSTER_KEY=")
-	f.wantRefusal("set CLUSTER_KEY", "CLUSTER_KEY=short")
+	f.wantRefusal("read CLUSTER_KEY", "CLUSTER_KEY=")
+	f.wantRefusal("read CLUSTER_KEY", "CLUSTER_KEY=short")
 	f.wantRefusal("set DATABASE_URL", "DATABASE_URL="+f.database.url()+"&connect_timeout=soon")
 	f.wantRefusal("password authentication failed", "DATABASE_URL="+strings.Replace(f.database.url(), password, "wrong-"+password, 1))
 

@@ -74,7 +74,7 @@ func run() error {
 func start(ctx context.Context) (*grapevine.Node, error) {
 	keys, err := transport.NewKeyring(bytes.Fields([]byte(os.Getenv("CLUSTER_KEY")))...) // several during a rotation
 	if err != nil {
-		return nil, fmt.Errorf("set CLUSTER_KEY to the output of \"openssl rand -hex 32\": %w", err)
+		return nil, fmt.Errorf("read CLUSTER_KEY: %w", err)
 	}
 	url := os.Getenv("DATABASE_URL")
 	database, err := pgxpool.ParseConfig(url)
