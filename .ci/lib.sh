@@ -34,6 +34,9 @@ if [ -n "$(go env GOWORK)" ]; then fail "remove or rename $(go env GOWORK): a wo
 # portion scales the amount $1 of a random search by $percent. The result is at least 1.
 portion() { echo $((($1 * percent + 99) / 100)); }
 
+# short prints the flag -short if the searches are shortened, for a part that repeats the complete tests under other conditions.
+short() { if ((percent < 100)); then echo -short; fi; }
+
 # together runs its arguments as concurrent commands and prints their output in argument order. It fails if any
 # command fails.
 together() {
@@ -99,7 +102,7 @@ race() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle="$seed" -
 
 # These patterns divide the root module for the race detector. The sequential packages do most of their work on one
 # goroutine, where the detector is ten times slower and cannot find anything.
-sequential_packages='/(internal/core|internal/wire|internal/syskeys|internal/lint|gossiptest/sim)(/|$)'
+sequential_packages='/(internal/core|internal/wire|internal/syskeys|internal/node/infodb|internal/lint|gossiptest/sim)(/|$)'
 kit_packages='/(examples|gossiptest|sim)(/|$)'
 
 # library_packages prints the concurrent packages of the library, and threadtest.

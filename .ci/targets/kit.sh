@@ -1,6 +1,7 @@
 # The test kit: its runs repeat, and it finds bugs.
 parts=(reproducible planted overlay)
 on_demand=(databases replays detection)
+for_release=([reproducible]=10)
 
 # reproducible repeats 200 seeds of the test of all features, and of each example that simulates a cluster without the runtime
 # overlay. GRAPEVINE_RUNS sets another number. Four fifths of the seeds run three times in a perturbed build, in which the overlay gives

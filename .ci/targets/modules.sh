@@ -1,5 +1,6 @@
 # The modules as users get them, and with other platforms, Go releases and dependencies. Most parts test only committed files.
 parts=(pins requirements installs advisories platforms newest oldest)
+for_release=([newest]=10)
 
 # pins checks that the published nested modules require the current code. Go selects exactly the required commit unless a
 # program asks for a later one, so users of these modules would get a library other than the one that is tested here.
@@ -33,7 +34,7 @@ platforms() {
 # newest runs the tests with the latest version of every dependency, which may have appeared after those in go.mod.
 newest() {
 	git clone -q --shared . "$out/newest"
-	(cd "$out/newest" && go get -u -t ./... && go mod tidy && go test -timeout=30m ./...)
+	(cd "$out/newest" && go get -u -t ./... && go mod tidy && go test $(short) -timeout=30m ./...)
 }
 
 # oldest runs the short tests with the oldest Go release that go.mod allows.

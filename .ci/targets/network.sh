@@ -1,5 +1,5 @@
-# Real processes in network namespaces, with partitions and shaped links.
-parts=(hosts narrow slow wide)
+# Real sockets and processes, mostly in network namespaces with partitions and shaped links.
+parts=(hosts narrow slow wide grpc)
 
 hosts() { .ci/hosts; }
 
@@ -15,3 +15,5 @@ wide() {
 	unshare --net "$out/wide"
 	unshare --net "$out/wide" -rtt=150ms
 }
+
+grpc() { full_size 'NodesJoinByOneDNSName|StrangersAtPort' ./internal/acceptance/grpctest; }

@@ -1,5 +1,6 @@
 # Real processes that are killed, restarted, paused and flooded.
 parts=(kills cluster_kills deploys presence bridge gateways memory_cap week)
+for_release=([cluster_kills]=10 [bridge]=10)
 
 kills() { full_size Kill ./storage/filestore; }
 

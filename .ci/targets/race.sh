@@ -1,16 +1,17 @@
 # The complete tests under the race detector, and other tests of concurrency.
 parts=(library kit acceptance nested states burst_busy)
+for_release=([library]=10 [kit]=10 [acceptance]=10 [nested]=10 [states]=10)
 
-library() { compiler; race -timeout=1h $(library_packages); }
+library() { compiler; race $(short) -timeout=1h $(library_packages); }
 
 # kit covers the test kit and the examples of the root module. Of the simulator's tests, it runs only those that start goroutines.
 kit() {
 	compiler
-	together "race -timeout=1h $(go list ./... | grep -E "$kit_packages" | grep -Ev "$sequential_packages")" \
-		'race -timeout=1h -run=Production|Seeds|Traces|^TestOutages$|^TestOverload$ ./gossiptest/sim ./gossiptest/sim/search'
+	together "race $(short) -timeout=1h $(go list ./... | grep -E "$kit_packages" | grep -Ev "$sequential_packages")" \
+		"race $(short) -timeout=1h -run=Production|Seeds|Traces|^TestOutages\$|^TestOverload\$ ./gossiptest/sim ./gossiptest/sim/search"
 }
 
-acceptance() { compiler; race -timeout=2h ./internal/acceptance/...; }
+acceptance() { compiler; race $(short) -timeout=2h ./internal/acceptance/...; }
 
 # nested covers the nested modules. The examples among them simulate ten seeds instead of hundreds.
 nested() { compiler; together nested_libraries nested_examples; }
@@ -18,7 +19,7 @@ nested_libraries() { race_modules $(.ci/modules race | grep -v '^examples/'); }
 nested_examples() { GOSSIPTEST_RUNS=10 race_modules $(.ci/modules race | grep '^examples/'); }
 race_modules() {
 	local dir status=0
-	for dir; do (cd "$dir" && race -timeout=1h ./...) || status=1; done
+	for dir; do (cd "$dir" && race $(short) -timeout=1h ./...) || status=1; done
 	return "$status"
 }
 

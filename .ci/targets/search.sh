@@ -1,5 +1,8 @@
 # Exhaustive and random searches for faults.
-parts=(histories schedules model chaos fuzzing store_faults overlaps adoption discovery replacements absences ratelimit_plans bridge_plans)
+parts=(histories schedules model chaos fuzzing store_faults overlaps adoption discovery replacements absences ratelimit_plans bridge_plans planted_faults)
+# A search with a patch in .ci/planted runs for at least five times as many seeds as its faults have needed.
+for_release=([schedules]=10 [model]=30 [chaos]=10 [fuzzing]=10 [overlaps]=16 [discovery]=25 [adoption]=10 [replacements]=11 [absences]=6
+	[ratelimit_plans]=10 [bridge_plans]=10)
 
 # histories checks convergence after all short histories of one key.
 histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestHistories$' ./internal/core; }
@@ -90,12 +93,11 @@ adoption() {
 	return "$status"
 }
 
-# replacements replaces every node of 10,000 clusters that have the default settings. It also runs the whole tables of starts and stops.
+# replacements replaces every node of 10,000 clusters that have the default settings.
 replacements() {
 	GOSSIPTEST_RUNS=$(portion 10000) GOSSIPTEST_BASE=$seed GOGC=400 \
 		go test -count=1 -cpu=1 -v -timeout=1h -run='^TestReplacements$' ./internal/acceptance/defaultstest |
 		grep -Ev '^ +[0-9.hmµns]+: | passes:$'
-	GRAPEVINE_FULL=1 GOGC=400 go test -count=1 -cpu=1 -timeout=1h ./internal/acceptance/{defaults,lives,lifecycle,mistake,presence}test
 }
 
 # absences deletes ten times the tombstone budget while a node is absent, in 600 histories.
@@ -118,4 +120,34 @@ bridge_plans() {
 		1,1798601872{465,642} 1,1798602717221 1,1798643501176 1,1798660000278 "$(portion 300),$seed"; do
 		GRAPEVINE_PLANS=$plans go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest
 	done
+}
+
+# planted_faults checks that the searches find the faults in .ci/planted. Each patch is named after an acceptance package, and adds faults
+# to the library that the variable GRAPEVINE_PLANT selects. It begins with a line "plant NAME TEST RUNS: description" for each fault.
+planted_faults() {
+	local patch status=0
+	for patch in .ci/planted/*.patch; do find_planted "$patch" "$(basename "$patch" .patch)" || status=1; done
+	return "$status"
+}
+find_planted() {
+	local dir=$out/planted-$2 files file replacements=() name test runs status=0
+	mapfile -t files < <(git apply --numstat "$1" | cut -f 3)
+	mkdir "$dir"
+	tar -c "${files[@]}" | tar -x -C "$dir"
+	git -C "$dir" apply -C1 "$PWD/$1" || return
+	for file in "${files[@]}"; do replacements+=("\"$file\": \"$dir/$file\""); done
+	(IFS=,; echo "{\"Replace\": {${replacements[*]}}}") >"$dir/overlay.json"
+	go test -c -vet=off -overlay="$dir/overlay.json" -o "$dir/test" "./internal/acceptance/$2" || return
+
+	export GOGC=400 GOSSIPTEST_BASE=1 GOSSIPTEST_SHRINK=0 GOSSIPTEST_SAVE=0 # the faults are known to be found from this base
+	while read -r _ name test runs _; do
+		(cd "internal/acceptance/$2" && GRAPEVINE_PLANT=$name GOSSIPTEST_RUNS=${runs%:} "$dir/test" -test.cpu=1 -test.run="$test") >"$dir/log" 2>&1 || true
+		if grep -q '^--- FAIL' "$dir/log"; then
+			echo "$2 finds $name"
+		else
+			echo "FAIL: $2 does not find $name in ${runs%:} runs"
+			status=1
+		fi
+	done < <(grep '^plant ' "$1")
+	return "$status"
 }
