@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestPartition is the test that the README shows. It assembles two nodes from their four plugins, and checks that a write
-// crosses a partition only once that has healed.
+// TestPartition assembles two nodes from their four plugins, and checks that a write crosses a partition only once that has
+// healed. docs/testing.md links to it.
 func TestPartition(t *testing.T) {
 	clk := gossiptest.NewClock(time.Time{})
 	network := gossiptest.NewNetwork(clk, nil)

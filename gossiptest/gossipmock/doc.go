@@ -47,8 +47,7 @@
 //
 // [Info] matches an entry (called an info in the API), and [Frame] matches a frame that carries one. They work with
 // the mocks in this package and with mocks that mockgen generates for your own interfaces. The matchers for single
-// properties, such as [Key] and [Value], also match plain keys and values. A matcher that expects a gossip.Info,
-// such as gomock.Cond, never matches inside [Info], so combine the two with gomock.All.
+// properties, such as [Key] and [Value], also match plain keys and values.
 //
 // With go.uber.org/mock, the matchers of either module work in the mocks of the other, but the mocks in this package need a
 // controller from [NewController], and gomock.InOrder from github.com/golang/mock.
