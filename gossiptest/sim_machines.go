@@ -43,7 +43,8 @@ const (
 // that a library started there for the whole program. The goroutines of a paused host keep their locks.
 //
 // [fault.Clock] also sets the wall clock of package time, but neither timers nor monotonic readings, so call Round(0) on a time that
-// hosts exchange through memory. [fault.Drift] affects only [Host.Clock]. Only [fault.PowerLoss] and [Cluster.PowerOff] lose data in Host.Dir.
+// hosts exchange through memory. [fault.Drift] affects only [Host.Clock]. Only [fault.PowerLoss] and [Cluster.PowerOff]
+// lose data in Host.Dir.
 func (s *Sim) Machines(m MachineModel) {
 	switch {
 	case m.FileSystem > StrictPOSIX:
