@@ -100,9 +100,9 @@ func (c *Core) IsStranded() bool {
 func (c *Core) Alone() bool { return c.catchUp.isAlone() }
 
 // Restored reports whether every entry loaded from disk has been republished or superseded. It is also true for a
-// node that cannot write, because it has no ID or has left.
+// node that cannot write, because it has no ID or has left, unless it has left before it had read a shared store.
 func (c *Core) Restored() bool {
-	return c.restorer.phase == nothingStored || c.trees.self == nil || c.state.hasLeft()
+	return c.restorer.phase == nothingStored || c.trees.self == nil || c.state.hasLeft() && !c.catchUp.lacksAdopted()
 }
 
 // The rest of this file exposes state to tests and simulations. A production driver does not need it.

@@ -9,6 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -437,5 +439,88 @@ func TestEntriesMoveAfterAFailedRead(t *testing.T) {
 		}
 		p := d.start(alone, withID(id))
 		p.want("kept", "1")
+	})
+}
+
+// Another process with the pod's ID moves an orphan into their store. The read of that store fails, and a pod that has been read takes it over.
+func TestOwnStoreMovesAfterAFailedRead(t *testing.T) {
+	shortrun.Skip(t, "simulates two takeovers")
+	run(t, func(d *deployment) {
+		mover := d.start(alone, withID(5))
+		mover.set("other", "1", stored)
+		mover.isCut = true
+		twin := d.start(alone, withID(1))
+		d.rule = func(p *pod, c call) verdict {
+			return failIf(p != mover && c.Method == "Delete" && strings.HasPrefix(c.Key, mover.prefix()))
+		}
+		old := d.start(alone, withID(9))
+		old.set("kept", "1", stored)
+		d.crash(old)
+		began, lists, isMoved := d.Now(), 0, false
+		d.At(began+200*time.Second, func() { d.crash(twin) })
+		d.At(began+220*time.Second, func() { mover.isCut = false })
+		d.rule = func(p *pod, c call) verdict {
+			switch {
+			case p == twin:
+				return failIf(c.Method == "Delete" && strings.HasPrefix(c.Key, mover.prefix()))
+			case p == mover:
+				isMoved = isMoved || c.Method == "Delete" && strings.HasPrefix(c.Key, twin.prefix()+"log.")
+			case listsTable(c):
+				lists++
+				return failIf(lists >= 2 && d.Now() < began+200*time.Second)
+			case lists >= 1 && d.Now() > began+3*time.Second && strings.HasPrefix(c.Key, twin.prefix()):
+				return failIf(!isMoved || len(twin.segments()) > 0)
+			}
+			return verdict{}
+		}
+		p := d.start(alone, withID(1))
+		p.want("kept", "1")
+	})
+}
+
+// A pod that leaves while it reads the stores must not become ready without their entries.
+func TestLeaveWhileReading(t *testing.T) {
+	each(t, []string{"Leave", "Shutdown"}, func(d *deployment, how string) {
+		d.start().set("kept", "1", stored)
+		d.crashAll()
+		d.rule = func(p *pod, c call) verdict { return failIf(readsSegment(c) && !strings.HasPrefix(c.Key, p.prefix())) }
+		d.patience = time.Minute
+		var node *grapevine.Node
+		d.At(d.Now()+20*time.Second, func() {
+			if how == "Leave" {
+				node.Leave(d.Context())
+			} else {
+				node.Shutdown(d.Context())
+			}
+		})
+		setup := func(n *grapevine.Node) error {
+			node = n
+			return nil
+		}
+		if _, err := d.tryStart(func(p *pod) { p.cfg.Setup = setup }); err == nil {
+			d.Error("Start = nil, want an error")
+		}
+	})
+}
+
+// A pod reads the table, and then waits for seeds that it cannot reach. They take its store over, and then delete a key that it holds.
+func TestWaitingPodUndoesNoDeletion(t *testing.T) {
+	shortrun.Skip(t, "simulates an hour")
+	run(t, func(d *deployment) {
+		d.patience, d.common = day, []option{budget(100)}
+		old := d.startN(2)[0]
+		d.RunFor(2 * time.Minute)
+		old.set("job:token", "valid", stored)
+		d.RunFor(5 * time.Minute)
+		d.Faults(fault.Fault{Kind: fault.Partition, At: d.Now(), For: 55 * time.Minute, Nodes: []int{0, 1}})
+		d.startLater(func(*pod) {}, waitReady)
+		d.RunFor(20 * time.Minute)
+		d.until(20*time.Minute, "the store is gone", func() bool { return d.stores() == 2 })
+		d.RunFor(time.Minute)
+		old.set("job:token", "", stored)
+		d.RunFor(time.Minute)
+		old.churn(400)
+		d.RunFor(70*time.Minute - d.Now())
+		old.want("job:token", "")
 	})
 }

@@ -42,8 +42,11 @@ func (s *start) beginAgain() {
 
 // stillHas reports whether the last List has shown all segments among the given keys of a store.
 func (a *Adopter) stillHas(owner uint64, keys []string) bool {
-	s := cmp.Or(a.stores[owner], new(otherStore))
-	return !slices.ContainsFunc(keys, func(key string) bool { return infodb.IsSegment(key) && !has(s.keys, key) })
+	listed := a.ownKeys
+	if owner != a.cfg.NodeID {
+		listed = cmp.Or(a.stores[owner], new(otherStore)).keys
+	}
+	return !slices.ContainsFunc(keys, func(key string) bool { return infodb.IsSegment(key) && !has(listed, key) })
 }
 
 func (a *Adopter) beginStart() {
@@ -66,11 +69,20 @@ func (a *Adopter) isNeeded(s *otherStore) bool {
 	return true
 }
 
+// needed returns the stores that the start has yet to read.
+func (a *Adopter) needed() []*otherStore {
+	needed := a.filter(a.isNeeded)
+	if own := (&otherStore{owner: a.cfg.NodeID, keys: a.ownKeys}); a.start.hasMoved && a.isNeeded(own) {
+		needed = append(needed, own)
+	}
+	return needed
+}
+
 // startRound lists the table, and reads the stores that are needed. Without a source, it ends the start only at a second List. A List is
 // no snapshot, so the first may have omitted both an orphan and the new store that has taken it over.
 func (a *Adopter) startRound() {
 	unread := make(map[uint64][]string)
-	for _, s := range a.filter(a.isNeeded) {
+	for _, s := range a.needed() {
 		unread[s.owner] = s.keys
 	}
 	a.list(func(err error) {
@@ -84,10 +96,7 @@ func (a *Adopter) startRound() {
 				a.start.beginAgain()
 			}
 		}
-		needed := a.filter(a.isNeeded)
-		if own := (&otherStore{owner: a.cfg.NodeID, keys: a.ownKeys}); a.start.hasMoved && a.isNeeded(own) {
-			needed = append(needed, own)
-		}
+		needed := a.needed()
 		if len(needed) == 0 && (a.start.hasListed || a.hasSource()) {
 			a.endStart()
 			return
@@ -138,5 +147,19 @@ func (a *Adopter) endStart() {
 	a.merge(func() {
 		a.stage = hasRead
 		a.cfg.Step(core.Input{Kind: core.InAllAdopted})
+		a.cfg.Jobs.After(a.interval(), a.listWhileNotReady)
+	})
+}
+
+// listWhileNotReady makes a node that holds the entries, but is not ready, notice that its store has been taken over. The other nodes
+// count it as absent only while it has a store.
+func (a *Adopter) listWhileNotReady() {
+	if a.stage != hasRead {
+		return
+	}
+	a.isBusy = true
+	a.list(func(err error) {
+		a.endRound(err)
+		a.cfg.Jobs.After(a.interval(), a.listWhileNotReady)
 	})
 }
