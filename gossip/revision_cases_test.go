@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 )
 
 // A revisionStage is a cluster of three nodes that persist the key "k". Node 2 is the reader. By its ID, it loses
@@ -235,13 +236,13 @@ func TestRevisionCases(t *testing.T) {
 			e.rest()
 		}},
 		{name: "repair", has: true, reads: "good", run: func(e stage) {
-			e.put(1, "bad", asVersion(5e9))
+			e.put(1, "bad", asVersion(time.Now().Unix()+12*3600))
 			e.rest()
 			e.put(0, "good", &gossip.WriteOptions{Version: time.Now(), Repair: true})
 			e.take(0)
 		}},
 		{name: "repair that the reader has missed", reads: absent, run: func(e stage) {
-			e.put(1, "bad", asVersion(5e9))
+			e.put(1, "bad", asVersion(time.Now().Unix()+12*3600))
 			e.rest()
 			var cutOnceWritten func() // the reader has confirmed the deletion by then
 			cutOnceWritten = func() {
@@ -256,7 +257,7 @@ func TestRevisionCases(t *testing.T) {
 			e.take(0)
 		}},
 		{name: "repaired since", has: true, reads: "good", run: func(e stage) {
-			e.put(1, "bad", asVersion(5e9))
+			e.put(1, "bad", asVersion(time.Now().Unix()+12*3600))
 			e.take(1)
 			e.rest()
 			e.put(0, "good", &gossip.WriteOptions{Version: time.Now(), Repair: true})
@@ -460,7 +461,7 @@ func TestRevisionCases(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if i%8 != 0 {
-				nodetest.SkipIfShort(t, "the short run takes a sample of the cases")
+				shortrun.Skip(t, "the short run takes a sample of the cases")
 			}
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				e := &revisionStage{Sim: s, Cluster: gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *gossip.Gossip {

@@ -1,5 +1,8 @@
 # Exhaustive and random searches for faults.
-parts=(histories schedules model chaos fuzzing store_faults overlaps adoption discovery replacements absences ratelimit_plans bridge_plans)
+parts=(histories schedules model chaos fuzzing store_faults overlaps adoption discovery replacements absences ratelimit_plans bridge_plans planted_faults)
+# A search with a patch in .ci/planted runs for at least five times as many seeds as its faults have needed.
+for_release=([schedules]=10 [model]=30 [chaos]=10 [fuzzing]=10 [overlaps]=16 [discovery]=25 [adoption]=10 [replacements]=11 [absences]=6
+	[ratelimit_plans]=10 [bridge_plans]=10)
 
 # histories checks convergence after all short histories of one key.
 histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestHistories$' ./internal/core; }
@@ -61,11 +64,24 @@ store_faults() {
 	GRAPEVINE_POWER_LOSSES=$(portion 200),$seed go test -count=1 -timeout=1h -run='^TestNodeLosesPower$' ./storage/filestore
 }
 
-# overlaps runs two processes on one store: first the aimed cases at every call of the store, and then the search.
+# overlaps runs two processes on one store: first the aimed cases, and then the search. Unless the searches are shortened, the aimed cases
+# visit every call of the store.
 overlaps() {
 	local package=./internal/acceptance/overlaptest status=0
-	full_size '.*' -skip='^TestOverlaps$' "$package" | grep -Ev '^(=== | +--- PASS)' || status=1
-	GRAPEVINE_OVERLAPS=$(portion 7000),$seed go test -count=1 -v -timeout=1h -run='^TestOverlaps$' "$package" || status=1
+	GOSSIPTEST_BASE=$seed GRAPEVINE_EXHAUSTIVE=$((percent >= 100)) full_size '.*' -skip='^TestOverlaps$' "$package" |
+		grep -Ev '^(=== | +--- PASS|gossiptest: .* runs with )' || status=1
+	GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=$(portion 2500) go test -count=1 -cpu=1 -v -timeout=1h -run='^TestOverlaps$' "$package" || status=1
+	return "$status"
+}
+
+# discovery checks that nodes find each other through three kinds of broker, and that their links survive its faults.
+discovery() {
+	local package=./internal/acceptance/discoverytest status=0
+	export GOGC=400 GOSSIPTEST_BASE=$seed GOSSIPTEST_CHECK=none
+	GOSSIPTEST_RUNS=$(portion 12) go test -count=1 -cpu=1 -timeout=1h "$package" || status=1
+	GOSSIPTEST_RUNS=$(portion 140) go test -count=1 -cpu=1 -run='^TestListenerIsReplaced$' "$package" || status=1 # its faults are the rarest
+	full_size IdleTraffic -cpu=1 "$package" | grep -v '^=== ' || status=1
+	full_size 'Cluster.*|Search' ./transport/msgtransport | grep -Ev '^(=== | +--- PASS)' || status=1
 	return "$status"
 }
 
@@ -77,21 +93,16 @@ adoption() {
 	return "$status"
 }
 
-# discovery checks that nodes find each other through three kinds of broker.
-discovery() { full_size '.*' ./internal/acceptance/discoverytest | grep -v '^=== '; }
-
-# replacements replaces every node of 10,000 clusters that have the default settings. It also runs the whole tables of starts and stops.
+# replacements replaces every node of 10,000 clusters that have the default settings.
 replacements() {
 	GOSSIPTEST_RUNS=$(portion 10000) GOSSIPTEST_BASE=$seed GOGC=400 \
 		go test -count=1 -cpu=1 -v -timeout=1h -run='^TestReplacements$' ./internal/acceptance/defaultstest |
 		grep -Ev '^ +[0-9.hmµns]+: | passes:$'
-	GRAPEVINE_FULL=1 GOGC=400 go test -count=1 -cpu=1 -timeout=1h ./internal/acceptance/{defaults,lives,lifecycle,mistake,presence}test
 }
 
-# absences deletes ten times the tombstone budget while a node is absent, in 2,000 histories.
+# absences deletes ten times the tombstone budget while a node is absent, in 600 histories.
 absences() {
-	GRAPEVINE_ABSENCES=$(portion 2000),$seed GOGC=400 go test -count=1 -cpu=1 -v -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest |
-		grep -Ev '^(=== | +--- PASS)'
+	GOSSIPTEST_RUNS=$(portion 600) GOSSIPTEST_BASE=$seed GOGC=400 go test -count=1 -cpu=1 -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest
 }
 
 # ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.
@@ -109,4 +120,34 @@ bridge_plans() {
 		1,1798601872{465,642} 1,1798602717221 1,1798643501176 1,1798660000278 "$(portion 300),$seed"; do
 		GRAPEVINE_PLANS=$plans go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest
 	done
+}
+
+# planted_faults checks that the searches find the faults in .ci/planted. Each patch is named after an acceptance package, and adds faults
+# to the library that the variable GRAPEVINE_PLANT selects. It begins with a line "plant NAME TEST RUNS: description" for each fault.
+planted_faults() {
+	local patch status=0
+	for patch in .ci/planted/*.patch; do find_planted "$patch" "$(basename "$patch" .patch)" || status=1; done
+	return "$status"
+}
+find_planted() {
+	local dir=$out/planted-$2 files file replacements=() name test runs status=0
+	mapfile -t files < <(git apply --numstat "$1" | cut -f 3)
+	mkdir "$dir"
+	tar -c "${files[@]}" | tar -x -C "$dir"
+	git -C "$dir" apply -C1 "$PWD/$1" || return
+	for file in "${files[@]}"; do replacements+=("\"$file\": \"$dir/$file\""); done
+	(IFS=,; echo "{\"Replace\": {${replacements[*]}}}") >"$dir/overlay.json"
+	go test -c -vet=off -overlay="$dir/overlay.json" -o "$dir/test" "./internal/acceptance/$2" || return
+
+	export GOGC=400 GOSSIPTEST_BASE=1 GOSSIPTEST_SHRINK=0 GOSSIPTEST_SAVE=0 # the faults are known to be found from this base
+	while read -r _ name test runs _; do
+		(cd "internal/acceptance/$2" && GRAPEVINE_PLANT=$name GOSSIPTEST_RUNS=${runs%:} "$dir/test" -test.cpu=1 -test.run="$test") >"$dir/log" 2>&1 || true
+		if grep -q '^--- FAIL' "$dir/log"; then
+			echo "$2 finds $name"
+		else
+			echo "FAIL: $2 does not find $name in ${runs%:} runs"
+			status=1
+		fi
+	done < <(grep '^plant ' "$1")
+	return "$status"
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -312,7 +312,7 @@ func TestCallsHang(t *testing.T) {
 
 // The database has room for ten copies. Pods that live for a minute do not fill it.
 func TestShortLivesInALimitedDatabase(t *testing.T) {
-	nodetest.SkipIfShort(t, "TestShortLives covers the rule")
+	shortrun.Skip(t, "TestShortLives covers the rule")
 	run(t, func(d *deployment) {
 		d.db.SetCapacity(10 * 200_000)
 		p := d.start()
@@ -351,5 +351,16 @@ func TestFullDatabase(t *testing.T) {
 		d.wantLog("enlarge it: it has 3 orphans")
 		d.db.SetCapacity(0)
 		d.until(30*time.Second, "the pod is ready", func() bool { return len(d.running) == 1 })
+	})
+}
+
+func TestPlaintextDoesNotHideOtherKeys(t *testing.T) {
+	withKey := func(b byte) option {
+		return func(p *pod) { p.cfg.Keys, p.cfg.AllowPlaintext = [][]byte{slices.Repeat([]byte{b}, 32)}, true }
+	}
+	run(t, func(d *deployment) {
+		d.start(alone, withKey(1)).set("secret", "1", stored)
+		_, err := d.tryStart(alone, withKey(2))
+		d.wantError(err, gossip.ErrOtherStore, "other keys")
 	})
 }

@@ -9,6 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -302,7 +304,7 @@ func TestEntriesMoveDuringAStart(t *testing.T) {
 
 // The only pod leaves or crashes while its successor is catching up.
 func TestPeerGoesDuringAStart(t *testing.T) {
-	each(t, []int{4, 2, 3, 5, 7, 8, 10, 11}, func(d *deployment, tenths int) {
+	each(t, []int{4, 1, 2, 3, 5, 7, 8, 10}, func(d *deployment, tenths int) {
 		old := d.start()
 		old.fill(100, 20_000)
 		d.Network(gossiptest.NetworkModel{Latency: 100 * time.Millisecond})
@@ -397,5 +399,128 @@ func TestPodsWithoutNames(t *testing.T) {
 		d.common = []option{named(""), withID(0)}
 		d.startN(2)[1].set("kept", "1", stored)
 		d.restart().want("kept", "1")
+	})
+}
+
+// A start reads the store of a pod that it cannot reach, and fails to read an orphan. That pod then takes the orphan over.
+func TestEntriesMoveAfterAFailedRead(t *testing.T) {
+	each(t, []string{"errors", "one call hangs", "same ID"}, func(d *deployment, how string) {
+		mover := d.start(alone, withID(1))
+		mover.set("other", "1", stored)
+		old := d.start(alone, withID(9))
+		old.set("kept", "1", stored)
+		d.crash(old)
+		began, hasHung, hasListed := d.Now(), false, 0
+		if how == "one call hangs" { // the mover's container restarts, and reads a little more slowly
+			d.crash(mover)
+		}
+		d.rule = func(p *pod, c call) verdict {
+			isOld := readsSegment(c) && strings.HasPrefix(c.Key, old.prefix())
+			switch {
+			case p.index == 2 && how == "errors":
+				return failIf(isOld)
+			case p.index == 2 && how == "same ID": // the database is out of reach between the load and the first List of the start
+				if listsTable(c) {
+					hasListed++
+				}
+				return failIf(hasListed >= 2 && d.Now() < began+100*time.Second)
+			case p.index == 2 && isOld && !hasHung:
+				hasHung = true
+				return verdict{Hang: true}
+			}
+			return verdict{}
+		}
+		id := gossip.NodeID(2)
+		switch how {
+		case "one call hangs":
+			d.At(d.Now()+time.Second, func() { d.start(alone, withID(1)) })
+		case "same ID":
+			id = 1
+		}
+		p := d.start(alone, withID(id))
+		p.want("kept", "1")
+	})
+}
+
+// Another process with the pod's ID moves an orphan into their store. The read of that store fails, and a pod that has been read takes it over.
+func TestOwnStoreMovesAfterAFailedRead(t *testing.T) {
+	shortrun.Skip(t, "simulates two takeovers")
+	run(t, func(d *deployment) {
+		mover := d.start(alone, withID(5))
+		mover.set("other", "1", stored)
+		mover.isCut = true
+		twin := d.start(alone, withID(1))
+		d.rule = func(p *pod, c call) verdict {
+			return failIf(p != mover && c.Method == "Delete" && strings.HasPrefix(c.Key, mover.prefix()))
+		}
+		old := d.start(alone, withID(9))
+		old.set("kept", "1", stored)
+		d.crash(old)
+		began, lists, isMoved := d.Now(), 0, false
+		d.At(began+200*time.Second, func() { d.crash(twin) })
+		d.At(began+220*time.Second, func() { mover.isCut = false })
+		d.rule = func(p *pod, c call) verdict {
+			switch {
+			case p == twin:
+				return failIf(c.Method == "Delete" && strings.HasPrefix(c.Key, mover.prefix()))
+			case p == mover:
+				isMoved = isMoved || c.Method == "Delete" && strings.HasPrefix(c.Key, twin.prefix()+"log.")
+			case listsTable(c):
+				lists++
+				return failIf(lists >= 2 && d.Now() < began+200*time.Second)
+			case lists >= 1 && d.Now() > began+3*time.Second && strings.HasPrefix(c.Key, twin.prefix()):
+				return failIf(!isMoved || len(twin.segments()) > 0)
+			}
+			return verdict{}
+		}
+		p := d.start(alone, withID(1))
+		p.want("kept", "1")
+	})
+}
+
+// A pod that leaves while it reads the stores must not become ready without their entries.
+func TestLeaveWhileReading(t *testing.T) {
+	each(t, []string{"Leave", "Shutdown"}, func(d *deployment, how string) {
+		d.start().set("kept", "1", stored)
+		d.crashAll()
+		d.rule = func(p *pod, c call) verdict { return failIf(readsSegment(c) && !strings.HasPrefix(c.Key, p.prefix())) }
+		d.patience = time.Minute
+		var node *grapevine.Node
+		d.At(d.Now()+20*time.Second, func() {
+			if how == "Leave" {
+				node.Leave(d.Context())
+			} else {
+				node.Shutdown(d.Context())
+			}
+		})
+		setup := func(n *grapevine.Node) error {
+			node = n
+			return nil
+		}
+		if _, err := d.tryStart(func(p *pod) { p.cfg.Setup = setup }); err == nil {
+			d.Error("Start = nil, want an error")
+		}
+	})
+}
+
+// A pod reads the table, and then waits for seeds that it cannot reach. They take its store over, and then delete a key that it holds.
+func TestWaitingPodUndoesNoDeletion(t *testing.T) {
+	shortrun.Skip(t, "simulates an hour")
+	run(t, func(d *deployment) {
+		d.patience, d.common = day, []option{budget(100)}
+		old := d.startN(2)[0]
+		d.RunFor(2 * time.Minute)
+		old.set("job:token", "valid", stored)
+		d.RunFor(5 * time.Minute)
+		d.Faults(fault.Fault{Kind: fault.Partition, At: d.Now(), For: 55 * time.Minute, Nodes: []int{0, 1}})
+		d.startLater(func(*pod) {}, waitReady)
+		d.RunFor(20 * time.Minute)
+		d.until(20*time.Minute, "the store is gone", func() bool { return d.stores() == 2 })
+		d.RunFor(time.Minute)
+		old.set("job:token", "", stored)
+		d.RunFor(time.Minute)
+		old.churn(400)
+		d.RunFor(70*time.Minute - d.Now())
+		old.want("job:token", "")
 	})
 }

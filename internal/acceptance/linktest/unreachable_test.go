@@ -13,7 +13,9 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -22,7 +24,7 @@ import (
 // that dials one must report it in Status and the log. There are four of them, because a given node might never be
 // dialed.
 func TestMemberWithWrongAddressIsReported(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		lost := map[gossip.NodeID]string{3: "nowhere", 6: "void", 9: "limbo", 12: "nirvana"}
 		var log nodetest.Log
@@ -113,7 +115,7 @@ func TestMemberWithWrongCertificateIsReported(t *testing.T) {
 // TestMemberAtNewAddressIsReachable makes a member vanish and return at a new address while others still dial the
 // old one. No node may report it as unreachable.
 func TestMemberAtNewAddressIsReachable(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	for after := range 12 {
 		bubble(t, func(t *testing.T, network *gossiptest.Network) {
 			var all []*nodetest.Process
@@ -151,8 +153,8 @@ func TestAddressOfRetiredSeedIsReused(t *testing.T) {
 			return []transport.Addr{seed.WithServerName("old.example")}, nil
 		})}
 		good := cfg.Transport
-		cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-			OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		cfg.Transport = &gossipfake.Transport{Base: good,
+			DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 				if retired.Load() && to.ServerName() == "old.example" {
 					return nil, &tls.CertificateVerificationError{Err: errors.New("valid for new.example")}
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -57,7 +58,7 @@ func TestRepeatedLogEventsAreLimited(t *testing.T) {
 // TestBothEndsLogRefusal lets a node of another cluster try to join for four hours. Both ends must log the refusal,
 // at a limited rate.
 func TestBothEndsLogRefusal(t *testing.T) {
-	skipIfShort(t, "simulates a long period")
+	shortrun.Skip(t, "simulates a long period")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := config(net, 1), config(net, 2)
 		b.ClusterID = "staging"
@@ -187,8 +188,13 @@ func TestTooLargeFrameIsLoggedAsWarning(t *testing.T) {
 		cfg := config(net, 1)
 		log := recordLog(&cfg)
 		began := time.Now()
-		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
-			OnAccept: func(link transport.Link) transport.Link {
+		good := cfg.Transport
+		cfg.Transport = &gossipfake.Transport{Base: good,
+			AcceptFunc: func() (transport.Link, error) {
+				link, err := good.Accept()
+				if err != nil {
+					return nil, err
+				}
 				return &gossipfake.Link{Base: link, RecvFunc: func() ([]byte, error) {
 					frame, err := link.Recv()
 					if err == nil && time.Since(began) > 5*time.Second {
@@ -196,7 +202,7 @@ func TestTooLargeFrameIsLoggedAsWarning(t *testing.T) {
 							transport.ErrFrameTooLarge)
 					}
 					return frame, err
-				}}
+				}}, nil
 			}}
 		start(t, cfg)
 		start(t, config(net, 2))

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -143,7 +144,7 @@ func trials() uint64 {
 // Challenge 3e holds with the setting that the guide advises. Maelstrom starts its workload as soon as the processes run, so the
 // challenge must also hold if the nodes have yet to join. The rows with the default setting are only logged, for comparison.
 func TestBroadcastChallenges(t *testing.T) {
-	for i, row := range []struct {
+	for _, row := range []struct {
 		name      string
 		settle    time.Duration // time from the start of the nodes to the start of the workload
 		seedNodes int
@@ -156,9 +157,7 @@ func TestBroadcastChallenges(t *testing.T) {
 		{"running, advised, every node is a seed", time.Minute, challengeNodes, advisedAdvert},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			if i > 0 {
-				nodetest.SkipIfShort(t, "one row is enough for a short run")
-			}
+			sample.Admit(t)
 			t.Parallel()
 			var worst score
 			var worstLate time.Duration // the maximum for the second half of the writes, when the trees have formed
@@ -195,7 +194,7 @@ func TestBroadcastChallenges(t *testing.T) {
 // Real nodes meet challenge 3e too, so the result does not depend on a simplification of the simulator. The Go scheduler orders
 // simultaneous events, which makes runs differ slightly. The cluster therefore forms first, which leaves a wide margin.
 func TestBroadcastChallengeWithRealNodes(t *testing.T) {
-	nodetest.SkipIfShort(t, "too slow for a short run")
+	shortrun.Skip(t, "too slow for a short run")
 	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		network.SetLatency(challengeLatency)
 		var mu sync.Mutex
@@ -291,7 +290,7 @@ func TestAdvertDelayAfterFaults(t *testing.T) {
 		c.OneWay([]int{parent}, []int{child})
 		c.OneWay([]int{child}, []int{parent})
 	}
-	for i, row := range []struct {
+	for _, row := range []struct {
 		name    string
 		latency time.Duration
 		fault   func(c *challenge, parent, child int) // applied to the busiest link
@@ -305,9 +304,7 @@ func TestAdvertDelayAfterFaults(t *testing.T) {
 	} {
 		for _, rate := range []int{2, 50} { // writes per second in the whole cluster
 			t.Run(fmt.Sprintf("%s, %d writes a second", row.name, rate), func(t *testing.T) {
-				if i > 0 || rate > 2 {
-					nodetest.SkipIfShort(t, "one row is enough for a short run")
-				}
+				sample.Admit(t)
 				t.Parallel()
 				for _, advert := range []time.Duration{defaultAdvert, advisedAdvert} {
 					var slowest []time.Duration // for each seed, the longest delivery time

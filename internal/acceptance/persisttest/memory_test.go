@@ -3,7 +3,6 @@ package persisttest
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -38,7 +38,7 @@ func TestPendingChangesReleaseOverwrittenValues(t *testing.T) {
 // TestMemoryWhileStoreIsDown writes values that last for ten writes, while the store is full, or takes almost half a minute for each Put.
 // The node must keep none of the ended values, and must store the right entries once the store works again.
 func TestMemoryWhileStoreIsDown(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	for fault, state := range map[string]volumeState{"full": {capacity: 1}, "slow": {putTime: 25 * time.Second}} {
 		for _, end := range []string{"deleted", "expired", "overwritten", "overwritten and awaited"} {
 			t.Run(fault+"/"+end, func(t *testing.T) {
@@ -82,13 +82,10 @@ func TestMemoryWhileStoreIsDown(t *testing.T) {
 // TestMemoryOfShortLivedKeys creates and deletes many keys while the store is full, or while one Put stalls. The deletion of
 // an entry that the store holds must survive them, although the node evicts its tombstone.
 func TestMemoryOfShortLivedKeys(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	full, stalled := volumeState{capacity: 1}, volumeState{putTime: 25 * time.Second}
 	cases := [][]volumeState{{full, stalled}, {full}, {stalled}}
-	if os.Getenv("GRAPEVINE_FULL") != "1" {
-		cases = cases[:1]
-	}
-	for _, faults := range cases {
+	for _, faults := range sized(cases[:1], cases[:1], cases) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			v := new(volume)
 			cfg := nodetest.PersistentConfig(net, 1, v)
@@ -101,7 +98,7 @@ func TestMemoryOfShortLivedKeys(t *testing.T) {
 			}
 			nodetest.MustDelete(t, g, numberedKey(0))
 			before, padding := heap.Live(), strings.Repeat("k", 200)
-			burst(t, g, 280_000, func(i int, opts *gossip.WriteOptions) error {
+			burst(t, g, sized(80_000, 80_000, 280_000), func(i int, opts *gossip.WriteOptions) error {
 				key := fmt.Sprint(numberedKey(10+i/2), padding)
 				if i%2 == 0 {
 					return g.Put(t.Context(), key, nil, opts)
@@ -123,7 +120,7 @@ func TestMemoryOfShortLivedKeys(t *testing.T) {
 // TestStoreDropsEvictedTombstones deletes many short keys next to a few large values. The tombstones are small in the
 // Store, but a node that starts has to hold all of them in memory.
 func TestStoreDropsEvictedTombstones(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		store := new(storage.Memory)
 		cfg := nodetest.PersistentConfig(net, 1, store)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -68,8 +69,8 @@ func newRestart(t *testing.T, net *gossiptest.Network, seeds []resolver.Resolver
 
 func (r *restart) config(id gossip.NodeID, host string, seeds []resolver.Resolver) gossip.Config {
 	listener := r.net.Listen(host + ":1")
-	withoutNames := &nodetest.BrokenTransport{Transport: listener,
-		OnDial: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
+	withoutNames := &gossipfake.Transport{Base: listener,
+		DialFunc: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
 			return listener.Dial(ctx, addr.WithServerName(""))
 		}}
 	return gossip.Config{ClusterID: "test", NodeID: id, Seed: uint64(id), Transport: withoutNames, Resolvers: seeds}
@@ -117,8 +118,8 @@ func (r *restart) hasEntry() bool {
 // delayDials makes the dials to the given hosts take the time d.
 func delayDials(cfg *gossip.Config, d time.Duration, hosts ...string) {
 	good := cfg.Transport
-	cfg.Transport = &nodetest.BrokenTransport{Transport: good,
-		OnDial: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
+	cfg.Transport = &gossipfake.Transport{Base: good,
+		DialFunc: func(ctx context.Context, addr transport.Addr) (transport.Link, error) {
 			if slices.Contains(hosts, strings.TrimSuffix(addr.String(), ":1")) {
 				select {
 				case <-time.After(d):
@@ -163,7 +164,7 @@ func TestRestartWhileSeedIsDown(t *testing.T) {
 		{name: "copy with a name for itself", before: dns("db", "seed"), after: dns("staging", "moved"), joins: true, warns: true},
 		{name: "copy with its own address", after: fixed("moved"), joins: true, warns: true},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runRow(t, tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				orSeed := func(seeds []resolver.Resolver) []resolver.Resolver {
 					if seeds == nil {
@@ -390,15 +391,10 @@ func TestSeedsChangeWhileNodeRuns(t *testing.T) {
 	}
 }
 
-// copyOf returns what a crash would leave of the incarnation and the peers in store.
+// copyOf returns what a crash would leave of store.
 func copyOf(t *testing.T, store storage.Store) storage.Store {
 	t.Helper()
-	c := new(storage.Memory)
-	for key := range storedValues(t, store, "") {
-		value, err := store.Get(t.Context(), key)
-		nodetest.Must(t, errors.Join(err, c.Put(t.Context(), key, value)))
-	}
-	return c
+	return storeWith(storedValues(t, store, ""))
 }
 
 // TestRunBetweenTwoRestarts checks that a run in which the seeds are of no use changes nothing for the run after it.
@@ -443,7 +439,7 @@ func TestWarningAboutCopy(t *testing.T) {
 		{name: "list that lags", before: fixed("seed", "new"), after: fixed("new"), hasNewNode: true},
 		{name: "other member as the seed", before: fixed("seed"), after: fixed("peer")},
 	} {
-		t.Run(tt.name, func(t *testing.T) {
+		runRow(t, tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				r := newRestart(t, net, tt.before)
 				r.stop()

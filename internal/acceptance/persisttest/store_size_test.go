@@ -3,13 +3,13 @@ package persisttest
 import (
 	"context"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
@@ -46,7 +46,7 @@ func TestOnlyFilestoreDeletesEarly(t *testing.T) {
 
 // TestPeakSizeOfDirectory overwrites keys in turn, at a steady rate. With GRAPEVINE_FULL=1, it measures each load for its whole duration.
 func TestPeakSizeOfDirectory(t *testing.T) {
-	skipIfShort(t, "needs many writes")
+	shortrun.Skip(t, "needs many writes")
 	ttl, stored := gossip.WriteOptions{TTL: time.Minute}, gossip.WriteOptions{Stored: true}
 	for _, tt := range []struct {
 		name             string
@@ -64,9 +64,7 @@ func TestPeakSizeOfDirectory(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
-				if os.Getenv("GRAPEVINE_FULL") != "1" {
-					tt.seconds /= 8
-				}
+				tt.seconds /= sized(16, 16, 1)
 				v := new(volume)
 				g := start(t, nodetest.PersistentConfig(net, 1, v.local()))
 				for i := range tt.keys {
@@ -91,7 +89,7 @@ func TestPeakSizeOfDirectory(t *testing.T) {
 
 // TestWritesToNearlyFullDirectory keeps overwriting entries that fit into their volume.
 func TestWritesToNearlyFullDirectory(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	const count, size = 1400, 10_000
 	for _, tt := range []struct{ percent, rate int }{{90, 1}, {90, 10}, {50, 10}, {50, 100}, {25, 100}} {
 		t.Run(fmt.Sprintf("%d%% full, %d per second", tt.percent, tt.rate), func(t *testing.T) {
@@ -100,7 +98,7 @@ func TestWritesToNearlyFullDirectory(t *testing.T) {
 				g, _ := startFilled(t, nodetest.PersistentConfig(net, 1, v.local()), count, size)
 				v.set(volumeState{capacity: count * size * 100 / tt.percent})
 				defer keepWriting(time.Second/time.Duration(tt.rate), func(i int) { putSized(t, g, numberedKey(i*611%count), size, nil) })()
-				for range min(300, 4000/tt.rate) {
+				for range min(300, 4000/tt.rate) / sized(3, 3, 1) {
 					if waited := timeStored(t, g); waited > 5*time.Second {
 						t.Fatalf("a write with Stored has waited for %v, want at most 5s", waited)
 					}
@@ -113,7 +111,7 @@ func TestWritesToNearlyFullDirectory(t *testing.T) {
 
 // TestStopOnSmallDirectory changes each key every five seconds, on a volume of four times the data.
 func TestStopOnSmallDirectory(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		const count, size = 200, 10_000
 		v := new(volume)
@@ -140,7 +138,7 @@ func TestStopOnSmallDirectory(t *testing.T) {
 
 // TestShortRuns runs a job every five minutes, whose result expires after ten. The store may also hold entries that never change.
 func TestShortRuns(t *testing.T) {
-	skipIfShort(t, "needs many starts")
+	shortrun.Skip(t, "needs many starts")
 	for _, tt := range []struct {
 		name                        string
 		isLocal, isAwaited, crashes bool
@@ -150,7 +148,7 @@ func TestShortRuns(t *testing.T) {
 	}{
 		{name: "database", most: 8},
 		{name: "database, Stored", isAwaited: true, most: 8},
-		{name: "distant database with other entries", others: 60, callTime: 100 * time.Millisecond, most: 30},
+		{name: "distant database with other entries", others: sized(25, 25, 60), callTime: 100 * time.Millisecond, most: 30},
 		{name: "directory", isLocal: true, most: 3},
 		{name: "directory with other entries", isLocal: true, others: 30, most: 8},
 		{name: "directory with other entries, Stored and exit", isLocal: true, isAwaited: true, crashes: true, others: 30, most: 20},
@@ -164,6 +162,9 @@ func TestShortRuns(t *testing.T) {
 				}
 				if tt.others > 0 {
 					runs, size = 110, 300_000
+				}
+				if !sized(false, false, true) {
+					runs = min(runs, tt.most*1e6/size*11/10) // just enough to exceed the limit if the node never deletes
 				}
 				_, stop := startFilled(t, nodetest.PersistentConfig(net, 1, store), tt.others, 50_000)
 				mustStop(t, stop)
@@ -198,7 +199,7 @@ func TestShortRuns(t *testing.T) {
 // TestLostSegmentOfFullStore loses a segment, and lets another file take a part of its room. The lost entries must return even if that
 // takes the room for compactions, and even if more changes are pending than could ever fit.
 func TestLostSegmentOfFullStore(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	const count, size = 1400, 10_000
 	for _, tt := range []struct{ lost, free, pending, deletedTenths int }{
 		{1, 2e6, 0, 1}, {1, 100e3, 0, 1}, {1, -500e3, 0, 3}, {1, -500e3, 300, 3}, {1, -900e3, 0, 5}, {2, -850e3, 0, 5},
@@ -243,7 +244,7 @@ func TestLostSegmentOfFullStore(t *testing.T) {
 // TestFullStoreWithoutSpare deletes entries from a store whose room for compactions another file has taken. The compaction must not
 // begin with small segments that grow, or that free nothing.
 func TestFullStoreWithoutSpare(t *testing.T) {
-	skipIfShort(t, "needs a large amount of data")
+	shortrun.Skip(t, "needs a large amount of data")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		v := new(volume)
 		g, _ := startFilled(t, nodetest.PersistentConfig(net, 1, v), 1400, 10_000)
