@@ -39,6 +39,7 @@ func mixInput(h uint64, in *core.Input) uint64 {
 	for _, host := range in.Hosts {
 		h = simnet.MixBytes(h, host)
 	}
+	h = mix(h, in.Owners...)
 	if c := in.Command; c != nil {
 		h = mix(h, uint64(c.Op), c.Node, uint64(c.TTL), uint64(c.Stamp.Wall), uint64(c.Stamp.Logical), uint64(c.Age), uint64(c.At),
 			uint64(c.Replicas), uint64(c.Resolvers), flags(c.Forced, c.Unseen, c.Restored, c.BeforeStart, c.Promised, c.Stays, c.Reserve, c.IsShare,
