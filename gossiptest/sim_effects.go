@@ -49,15 +49,36 @@ func (a appointment) callers() []uintptr {
 	return slices.DeleteFunc(a.stack[:], func(pc uintptr) bool { return pc == 0 })
 }
 
-// repeats reports whether the function has scheduled itself. It has then run, and its last call is always pending.
-func (a appointment) repeats() bool {
-	name := strings.TrimSuffix(runtime.FuncForPC(a.code).Name(), "-fm") // the suffix of a method value
-	frames := runtime.CallersFrames(a.callers())
-	for {
-		if f, more := frames.Next(); f.Function == name || !more {
-			return f.Function == name
+// frames returns the call stack, beginning with At or Interleave.
+func (a appointment) frames() (list []runtime.Frame) {
+	for frames := runtime.CallersFrames(a.callers()); ; {
+		f, more := frames.Next()
+		list = append(list, f)
+		if !more {
+			return list
 		}
 	}
+}
+
+// repeats reports whether the function has scheduled itself. It has then run, and its last call is always pending.
+//
+// A function that reaches At through other functions may be a helper's wrapper, which wraps something else each time. It therefore
+// repeats only if the same chain of calls has already scheduled a function that has run.
+func (a appointment) repeats(all *siteList) bool {
+	name := strings.TrimSuffix(runtime.FuncForPC(a.code).Name(), "-fm") // the suffix of a method value
+	frames := a.frames()
+	n := slices.IndexFunc(frames, func(f runtime.Frame) bool { return f.Function == name })
+	if n < 0 {
+		return false
+	}
+	if !slices.ContainsFunc(frames[:n], func(f runtime.Frame) bool { return !isHarness(f) }) {
+		return true
+	}
+	isSameLine := func(f, g runtime.Frame) bool { return f.File == g.File && f.Line == g.Line }
+	return all.earliest(func(site *callSite) bool {
+		other := site.key.(appointment).frames()
+		return site.hasRun.Load() && len(other) >= n && slices.EqualFunc(other[:n], frames[:n], isSameLine)
+	}) != nil
 }
 
 // track returns a function that calls f, which is due at the given time, and records that it has done so. It takes no lock,
@@ -76,7 +97,7 @@ func (s *Sim) track(due time.Duration, f func()) func() {
 func (s *Sim) effects(strikes []simhost.Strike, used []simhost.Usage) (list []effect) {
 	for site := s.appointments.head.Load(); site != nil; site = site.earlier {
 		a := site.key.(appointment)
-		e := effect{key: a, hasHappened: site.hasRun.Load() || a.repeats()}
+		e := effect{key: a, hasHappened: site.hasRun.Load() || a.repeats(&s.appointments)}
 		if !e.hasHappened {
 			e.subject = s.helpers.placeOf(a.callers()) + "a function passed to At did not run"
 			e.reason = fmt.Sprintf("it was due at %v, but the test returned at %v; call Sim.RunFor to get there, or Sim.AllowNoEffect "+

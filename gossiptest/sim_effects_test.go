@@ -30,6 +30,16 @@ type ticker struct{ *Sim }
 
 func (k ticker) tick() { k.At(k.Now()+20*time.Second, k.tick) }
 
+// callAfter passes the same code to At for every f, which it would not if it were inlined.
+//
+//go:noinline
+func callAfter(s *Sim, d time.Duration, f func()) {
+	s.At(s.Now()+d, func() {
+		s.Log("due")
+		f()
+	})
+}
+
 func TestFunctionThatNeverRuns(t *testing.T) {
 	const late = "a function passed to At did not run in any of 2 runs"
 	nothing := func() {}
@@ -45,6 +55,16 @@ func TestFunctionThatNeverRuns(t *testing.T) {
 			later(s, time.Second)
 			later(s, time.Minute)
 		}, late},
+		"nested calls of a helper": {func(s *Sim) {
+			callAfter(s, time.Second, func() {
+				callAfter(s, time.Hour, nothing)
+			})
+		}, late},
+		"repeating through a helper": {func(s *Sim) {
+			var tick func()
+			tick = func() { callAfter(s, 20*time.Second, tick) }
+			tick()
+		}, ""},
 		"at the end": {func(s *Sim) { s.At(30*time.Second, nothing) }, ""},
 		"in one run": {func(s *Sim) { s.At(time.Duration(s.Seed()%2)*time.Minute, nothing) }, ""},
 		"repeating":  {func(s *Sim) { ticker{s}.tick() }, ""},
