@@ -39,7 +39,7 @@ type Broker struct {
 	queue    []brokerMessage         // the messages that have not been routed yet, in the order of their due times
 	wakeAt   time.Time               // the earliest pending call of routeDue, or zero
 	freeAt   time.Time               // when all messages so far will have passed the bottleneck
-	waiting  int                     // the messages in queue that have used the bottleneck
+	waiting  []time.Time             // when each message passes the bottleneck, in order; accept removes the times that are over
 	messages int                     // see Load
 }
 
@@ -105,11 +105,10 @@ type brokerInbox struct {
 }
 
 type brokerMessage struct {
-	from      int // the index of the publisher's host
-	inbox     string
-	data      []byte
-	due       time.Time
-	isLimited bool // whether it counts in Broker.waiting
+	from  int // the index of the publisher's host
+	inbox string
+	data  []byte
+	due   time.Time
 }
 
 // NewBroker returns a running broker for the hosts of s, with the zero [BrokerModel]. If s is nil, the broker works without a
@@ -166,7 +165,7 @@ func (b *Broker) Stop() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.isDown = true
-	b.queue, b.waiting, b.freeAt = nil, 0, time.Time{}
+	b.queue, b.waiting, b.freeAt = nil, nil, time.Time{}
 	for _, in := range b.inboxes {
 		in.end(func(*brokerConn) bool { return true })
 	}
@@ -221,10 +220,11 @@ func (b *Broker) accept(m brokerMessage) error {
 		return errNoQueue
 	}
 	m.due = now
-	copies := b.limitedCopies(m)
-	m.isLimited = copies > 0
-	if m.isLimited {
-		if model.MaxQueue > 0 && b.waiting >= model.MaxQueue {
+	if copies := b.limitedCopies(m); copies > 0 {
+		for len(b.waiting) > 0 && !b.waiting[0].After(now) {
+			b.waiting = b.waiting[1:]
+		}
+		if model.MaxQueue > 0 && len(b.waiting) >= model.MaxQueue {
 			return nil
 		}
 		if b.freeAt.After(now) {
@@ -233,7 +233,7 @@ func (b *Broker) accept(m brokerMessage) error {
 		m.due = m.due.Add(max(timeFor(copies, model.MessageRate), timeFor(copies*len(m.data), model.ByteRate)))
 		b.freeAt = m.due
 		b.messages += copies
-		b.waiting++
+		b.waiting = append(b.waiting, m.due)
 	}
 	m.due = m.due.Add(model.Latency)
 
@@ -310,9 +310,6 @@ func (b *Broker) routeDue() {
 
 // route sends a message that leaves the queue to those who subscribe by then.
 func (b *Broker) route(m brokerMessage) {
-	if m.isLimited {
-		b.waiting--
-	}
 	to := b.reachable(m)
 	if in := b.inboxes[m.inbox]; b.model.Delivery == WorkQueue && in != nil {
 		if len(in.subscribers) == 0 {

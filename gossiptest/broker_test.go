@@ -179,6 +179,19 @@ func TestBrokerBottleneck(t *testing.T) {
 	}
 }
 
+func TestBrokerLatencyDoesNotFillTheQueue(t *testing.T) {
+	inBrokerBubble(t, BrokerModel{Latency: time.Minute, MaxQueue: 2}, func(t *testing.T, b *Broker) {
+		sub := subscribe(t, b, nil, "x")
+		sub.send("x", "abc")
+		b.SetModel(BrokerModel{Latency: time.Minute, MaxQueue: 2, MessageRate: 1})
+		sub.send("x", "def")
+		synctest.Sleep(time.Second)
+		sub.send("x", "gh")
+		synctest.Sleep(time.Hour)
+		sub.want("abcdeg")
+	})
+}
+
 func TestBrokerLimitsOnlySomeHosts(t *testing.T) {
 	RunSeeds(t, 1, func(s *Sim) {
 		b, c := NewBroker(s), idleHosts(s, 3)
