@@ -100,8 +100,8 @@ const saltBroker uint64 = 1100
 const noHost = -1
 
 type brokerInbox struct {
-	subscribers []*brokerConn // oldest first
-	kept        [][]byte      // the messages that a WorkQueue holds for the next subscriber
+	subscribers []*brokerConn   // oldest first
+	kept        []brokerMessage // the messages that a WorkQueue holds for the next subscriber
 }
 
 type brokerMessage struct {
@@ -313,7 +313,7 @@ func (b *Broker) route(m brokerMessage) {
 	to := b.reachable(m)
 	if in := b.inboxes[m.inbox]; b.model.Delivery == WorkQueue && in != nil {
 		if len(in.subscribers) == 0 {
-			in.kept = append(in.kept, m.data)
+			in.kept = append(in.kept, m)
 		} else if len(to) > 1 {
 			to = to[b.random.IntN(len(to)):][:1]
 		}

@@ -56,7 +56,10 @@ func (c *brokerConn) subscribe() error {
 		in.end(func(other *brokerConn) bool { return b.passes(c.host, other.host) })
 	}
 	in.subscribers = append(in.subscribers, c)
-	c.arrived, in.kept = in.kept, nil
+	for _, m := range in.kept {
+		b.route(m)
+	}
+	in.kept = nil
 	if c.run != nil {
 		b.net.OnExit(c.run, func() {
 			b.mu.Lock()

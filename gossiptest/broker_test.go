@@ -281,6 +281,26 @@ func TestBrokerObeysPartitions(t *testing.T) {
 	}
 }
 
+func TestBrokerSendsKeptMessagesThroughTheNetwork(t *testing.T) {
+	RunSeeds(t, 1, func(s *Sim) {
+		s.Network(NetworkModel{Latency: time.Second, Jitter: -1})
+		b, c := NewBroker(s), idleHosts(s, 3)
+		b.SetModel(BrokerModel{Delivery: WorkQueue})
+		subscribe(s, b, c.Host(2), "x")
+		b.Disconnect("x")
+		subscribe(s, b, c.Host(0), "far").send("x", "a")
+		subscribe(s, b, c.Host(1), "near").send("x", "bcd")
+		c.PowerOff(1) // the messages outlast their publisher
+		c.Partition(0)
+		s.Rule(func(p *Packet) Verdict { return Verdict{Drop: string(p.Frame) == "c"} })
+		next := subscribe(s, b, c.Host(2), "x")
+		s.RunFor(time.Second / 2)
+		next.want("")
+		s.RunFor(time.Second)
+		next.want("bd")
+	})
+}
+
 // Hosts publish at the same instants, from timers that the simulator does not order, to a narrow work queue on a lossy network.
 func TestBrokerIsDeterministic(t *testing.T) {
 	results := make(map[uint64][]string)
