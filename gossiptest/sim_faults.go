@@ -57,8 +57,8 @@ func (s *Sim) addFaults(faults []fault.Fault, chosen bool) {
 	}
 }
 
-// checkFaultHosts fails the run if the test has passed a fault to Faults for a host that it has never created. It normally takes no
-// lock, so it does not affect a seeded schedule.
+// checkFaultHosts fails the run if the test has passed a fault to Faults or Impose for a host that it has never created. It normally
+// takes no lock, so it does not affect a seeded schedule.
 func (s *Sim) checkFaultHosts() {
 	if !s.hasEarlyFaults.Load() {
 		return
@@ -67,7 +67,7 @@ func (s *Sim) checkFaultHosts() {
 	early, hasFailed := s.earlyFaults, len(s.failures) > 0
 	s.mu.Unlock()
 	if err := early.Check(s.world.Len()); err != nil && !hasFailed { // a test that fails may return before it adds the host
-		s.Errorf("gossiptest: Faults: the test has never created a host: %v", err)
+		s.Errorf("gossiptest: the test has never created a host: %v", err)
 	}
 }
 

@@ -50,9 +50,12 @@ func TestImposedFaultLastsUntilItsEnd(t *testing.T) {
 
 func TestImposeRefusesOtherFaults(t *testing.T) {
 	for want, f := range map[string]fault.Fault{
-		"call Cluster.Crash": {Kind: fault.Crash, Nodes: []int{0}},
-		"call Sim.Faults":    {Kind: fault.Flap, Nodes: []int{0}, Every: time.Second},
-		"no nodes":           {Kind: fault.Firewall},
+		"call Cluster.Crash":                     {Kind: fault.Crash, Nodes: []int{0}},
+		"call Sim.Faults":                        {Kind: fault.Firewall, Nodes: []int{0}, For: time.Second},
+		fault.Flap.String() + " repeats":         {Kind: fault.Flap, Nodes: []int{0}, Every: time.Second},
+		fault.ResolverFlap.String() + " repeats": {Kind: fault.ResolverFlap},
+		"never created a host":                   {Kind: fault.Firewall, Nodes: []int{2}},
+		"no nodes":                               {Kind: fault.Firewall},
 	} {
 		report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
 			newIdlePrograms(s, 2)
