@@ -115,6 +115,7 @@ func (d *Deployment) machine(address string) int {
 	d.machines[addr] = i
 	d.hosts.machine(i).Deploy(addr)
 	if !addr.Addr().IsLoopback() {
+		d.hosts.machine(i).TurnOff()
 		d.hosts.machine(i).Silence()
 	}
 	return i

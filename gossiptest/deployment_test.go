@@ -147,6 +147,31 @@ func TestDeploymentMachinesRefuseOrAreSilent(t *testing.T) {
 	})
 }
 
+func TestEndOfAFaultTurnsNoMachineOn(t *testing.T) {
+	const ip = "10.1.0.1"
+	for _, kind := range []fault.Kind{fault.Silence, fault.PowerLoss} {
+		inDeployment(t, func(s *gossiptest.Sim, d *gossiptest.Deployment) {
+			probe := prober(s, d)
+			wantAfterFault := func(machine, want string, meanwhile func()) {
+				s.Faults(fault.Fault{Kind: kind, At: s.Now(), For: 2 * time.Second, Nodes: []int{d.Index(ip)}})
+				s.RunFor(time.Second)
+				meanwhile()
+				s.RunFor(2 * time.Second)
+				if got := probe(ip); got != want {
+					s.Errorf("after a fault of kind %v, a machine that %s %s, want %q", kind, machine, got, want)
+				}
+			}
+			wantAfterFault("was never on", "is silent", func() {})
+			d.PowerOn(ip)
+			wantAfterFault("was turned on", "refuses", func() {})
+			wantAfterFault("was turned off meanwhile", "is silent", func() { d.PowerOff(ip) })
+			wantAfterFault("was turned off before", "is silent", func() {})
+			d.Start(ip, withSeeds()).Crash()
+			wantAfterFault("has had a process since", "refuses", func() {})
+		})
+	}
+}
+
 func TestDeploymentNamesUnderResolverFaults(t *testing.T) {
 	for kind, want := range map[fault.Kind]string{
 		fault.ResolverError: "cannot be looked up", fault.ResolverEmpty: "is unknown", fault.ResolverStale: "is silent",

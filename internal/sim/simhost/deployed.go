@@ -55,8 +55,16 @@ func (h *Host) Addr() transport.Addr {
 	return Addr(h.id)
 }
 
+// TurnOff keeps the end of a fault from ending the host's silence, until the next call of EndSilence or Start.
+func (h *Host) TurnOff() { h.w.Locked(func() { h.isOff = true }) }
+
 // EndSilence makes a host that is down refuse dials.
-func (h *Host) EndSilence() { h.w.Locked(func() { h.w.net.EndSilence(h.id) }) }
+func (h *Host) EndSilence() {
+	h.w.Locked(func() {
+		h.isOff = false
+		h.w.net.EndSilence(h.id)
+	})
+}
 
 // Reject breaks the links of a deployed host, and refuses the dials from and to it until end is called, which must happen once.
 func (h *Host) Reject() (end func()) {

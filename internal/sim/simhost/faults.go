@@ -51,7 +51,7 @@ func (w *World) recoverHost(k fault.Kind, n int, isLast bool) {
 	if n >= len(w.hosts) {
 		return
 	}
-	if IsSilent(k) && !w.faults.Has(fault.Silence, n) && !w.faults.Has(fault.PowerLoss, n) && w.hosts[n].run == nil {
+	if IsSilent(k) && !w.faults.Has(fault.Silence, n) && !w.faults.Has(fault.PowerLoss, n) && w.hosts[n].run == nil && !w.hosts[n].isOff {
 		w.net.EndSilence(n)
 	}
 	life := w.life

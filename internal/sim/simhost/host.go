@@ -25,6 +25,7 @@ type Host struct {
 	group *group
 	store *store // persists across restarts
 	run   *Run   // nil if the host is down
+	isOff bool   // see TurnOff
 	runs  []*Run // processes whose function has not returned yet, including crashed ones
 
 	attached atomic.Pointer[attachedStores] // nil until a node has a store other than that of the host
@@ -113,6 +114,7 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 	if w.stopped {
 		runtime.Goexit()
 	}
+	h.isOff = false
 	w.net.Boot(h.id)
 	r := &Run{w: w, host: h, n: w.net.Boots(h.id), done: make(chan struct{}), queued: make(map[callKey][]*queuedCall)}
 	r.endpoint = endpoint{run: r, conns: make(map[simnet.ID]*conn), dials: make(map[uint64]*call), listeners: make(map[int]*Listener)}
