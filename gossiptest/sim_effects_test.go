@@ -162,6 +162,10 @@ func TestFaultsWithoutEffect(t *testing.T) {
 	t.Run("Chaos without RunFor", func(t *testing.T) {
 		wantVerdict(t, "no fault had an effect in any of 2 runs", withNodes(func(s *Sim, _ nodeCluster) { s.Chaos(fault.Chaos{}) }))
 	})
+	// The control row of a table has no faults, and a random plan may draw none for the only seed that runs.
+	t.Run("empty list", func(t *testing.T) {
+		wantVerdict(t, "", func(s *Sim) { s.Faults() })
+	})
 	t.Run("no store", func(t *testing.T) {
 		wantVerdict(t, "never used Host.Store", func(s *Sim) {
 			NewCluster(s, 1, newIdle)
