@@ -319,16 +319,21 @@ func (b *Broker) route(m brokerMessage) {
 		}
 	}
 	for _, c := range to {
-		if b.net == nil {
-			c.push(m.data)
-			continue
-		}
-		b.net.Send(m.from, c.host, m.data, func() {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			c.push(m.data)
-		})
+		b.send(m, c, false)
 	}
+}
+
+// send passes m to a subscriber, through the network if there is one. wasKept says whether m has waited for a subscriber.
+func (b *Broker) send(m brokerMessage, c *brokerConn, wasKept bool) {
+	if b.net == nil {
+		c.push(m.data)
+		return
+	}
+	b.net.Send(m.from, c.host, m.data, wasKept, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		c.push(m.data)
+	})
 }
 
 // end ends the connections that match. The caller holds the broker's mutex, and need not lock the World.

@@ -57,7 +57,7 @@ func (c *brokerConn) subscribe() error {
 	}
 	in.subscribers = append(in.subscribers, c)
 	for _, m := range in.kept {
-		b.route(m)
+		b.send(m, c, true)
 	}
 	in.kept = nil
 	if c.run != nil {

@@ -31,12 +31,17 @@ func (b *Broker) After(d time.Duration, f func()) { b.net.After(d, f) }
 func (b *Broker) Passes(from, to int) bool { return b.net.Passes(from, to) }
 
 // Send sends a message through the network, and calls deliver for each copy that arrives. It retains the slice.
-func (b *Broker) Send(from, to int, message []byte, deliver func()) {
+// If wasKept is true, the broker has stored the message, so it arrives even if the host from has been turned off.
+func (b *Broker) Send(from, to int, message []byte, wasKept bool, deliver func()) {
 	drop, late := false, time.Duration(0)
 	if b.opts.Rule != nil {
 		drop, late = b.opts.Rule(from, to, message)
 	}
-	b.net.SendInOrder(from, to, message, late, drop, func() {
+	send := b.net.SendInOrder
+	if wasKept {
+		send = b.net.SendStored
+	}
+	send(from, to, message, late, drop, func() {
 		if b.opts.OnFrame != nil {
 			(*watcher)(b).report(simnet.Direction{From: from, To: to}, message, "recv")
 		}

@@ -8,19 +8,39 @@ import "time"
 //
 // Datagrams are subject to SetBandwidth and SetMTU, but not to the rates of hosts and links.
 func (n *Net) SendDatagram(from, to int, frame []byte, late time.Duration, lost bool, deliver func()) {
-	n.sendDatagram(from, to, frame, late, lost, false, deliver)
+	n.sendDatagram(from, to, frame, late, lost, unordered, deliver)
 }
 
 // SendInOrder is like [Net.SendDatagram], but the datagram arrives after those that earlier calls have sent between the same
 // hosts, unless [Disorder] or a pause of the receiver changes the order.
 func (n *Net) SendInOrder(from, to int, frame []byte, late time.Duration, lost bool, deliver func()) {
-	n.sendDatagram(from, to, frame, late, lost, true, deliver)
+	n.sendDatagram(from, to, frame, late, lost, ordered, deliver)
 }
+
+// SendStored is like SendInOrder for a frame that a third party has stored, and which therefore arrives even if its sender is silent.
+func (n *Net) SendStored(from, to int, frame []byte, late time.Duration, lost bool, deliver func()) {
+	n.sendDatagram(from, to, frame, late, lost, stored, deliver)
+}
+
+// A datagramMode says which guarantees a datagram has.
+type datagramMode int
+
+const (
+	unordered datagramMode = iota
+	ordered                // see SendInOrder
+	stored                 // see SendStored
+)
 
 // Passes reports whether the network would carry a datagram from one host to another, whether or not they are up.
 func (n *Net) Passes(from, to int) bool { return n.reaches(&n.hosts[from], &n.hosts[to]) }
 
-func (n *Net) sendDatagram(from, to int, frame []byte, late time.Duration, lost, isOrdered bool, deliver func()) {
+// carries is like Passes for a datagram with the given mode.
+func (n *Net) carries(from, to int, mode datagramMode) bool {
+	a, b := &n.hosts[from], &n.hosts[to]
+	return n.reaches(a, b) || mode == stored && !b.silent && !a.isCutFrom(b)
+}
+
+func (n *Net) sendDatagram(from, to int, frame []byte, late time.Duration, lost bool, mode datagramMode, deliver func()) {
 	a, b := &n.hosts[from], &n.hosts[to]
 	p := pathOf(a.id, b.id, 0, 0) // the dials of links are numbered from 1
 	if n.datagrams == nil {
@@ -39,7 +59,7 @@ func (n *Net) sendDatagram(from, to int, frame []byte, late time.Duration, lost,
 	}
 	leftAt := n.departure(a, len(frame))
 	switch {
-	case !n.reaches(a, b):
+	case !n.carries(from, to, mode):
 		drop(Cut)
 		return
 	case !b.up:
@@ -54,12 +74,12 @@ func (n *Net) sendDatagram(from, to int, frame []byte, late time.Duration, lost,
 	}
 	mean := n.distance(a.id, b.id)
 	at := leftAt + n.slowed(int64(late)+n.latency(mean, p, k), a.id, b.id)
-	if isOrdered {
+	if mode != unordered {
 		at = max(at, n.lastInOrder[p.pair]+1) // the events of one instant may be shuffled
 		n.lastInOrder[p.pair] = at
 	}
 	arrive := payload{call: func() {
-		if n.reaches(&n.hosts[from], &n.hosts[to]) {
+		if n.carries(from, to, mode) {
 			deliver()
 		} else {
 			drop(Cut)

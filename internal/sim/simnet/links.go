@@ -129,8 +129,11 @@ func (n *Net) RoundTrip(a, b int) time.Duration {
 
 // reaches reports whether host a can currently reach host b.
 func (n *Net) reaches(a, b *host) bool {
-	return !a.silent && !b.silent && a.part == b.part && !a.cutsFrom.intersects(b.cutsTo)
+	return !a.silent && !b.silent && !a.isCutFrom(b)
 }
+
+// isCutFrom reports whether a partition or a cut drops what h sends to b.
+func (h *host) isCutFrom(b *host) bool { return h.part != b.part || h.cutsFrom.intersects(b.cutsTo) }
 
 // linkReaches reports whether one end of a link can currently reach the other.
 func (n *Net) linkReaches(l *link, side uint8) bool {
