@@ -47,6 +47,7 @@ var sample = shortrun.Sample{OneIn: 5, Short: []string{
 	"TestAdmissionSeesTheCallerBehindARelay",
 	"TestDeadLinkSparesConnectionsThatWork",
 	"TestCallsResumeAfterARestart",
+	"TestHubWithoutARouteIsNotDialed",
 	"TestRelayForgetsVanishedPeers",
 	"TestLinkedPodsCallEachOtherAfterAFirewallRule/the_dialer_of_the_link_cannot_dial",
 	"TestSentinelAfterRollingUpdatesOfOneServer",

@@ -351,6 +351,32 @@ func TestDeployOfRelaysFailsNoCall(t *testing.T) {
 	}
 }
 
+// A pod behind a load balancer cannot reach the advertised address of its hub. Once the hub has responded that it has no route, the pod
+// must not wait for a dial of that address to time out.
+func TestHubWithoutARouteIsNotDialed(t *testing.T) {
+	deploy(t, func(t *gossiptest.Sim, d *deployment) {
+		d.with = []podOption{servesWhoAmI}
+		hub := d.grow(1)[0]
+		caller := d.grow(1, dialOnlyPod, behind(func(int) *pod { return hub }))[0]
+		callee := d.grow(1, dialOnlyPod, behind(func(int) *pod {
+			time.Sleep(100 * time.Millisecond) // the time for which the hub will have no route
+			return hub
+		}))[0]
+		for _, c := range d.connections() {
+			if c.from == callee.id {
+				c.Close()
+			}
+		}
+		t.RunFor(10 * time.Millisecond)
+		if hub.isLinkedTo(callee) {
+			t.Fatal("the hub still has a link to the callee")
+		}
+		if err := caller.ask(callee, 0, 3*time.Second); err != nil {
+			t.Errorf("the call to a pod that is about to return to its hub fails: %v", err)
+		}
+	})
+}
+
 // Both ends of a relayed connection lose power, so neither closes it.
 func TestRelayForgetsVanishedPeers(t *testing.T) {
 	for _, wait := range []time.Duration{0, 3 * time.Minute} {
