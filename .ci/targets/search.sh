@@ -74,12 +74,13 @@ overlaps() {
 	return "$status"
 }
 
-# discovery checks that nodes find each other through three kinds of broker, and that their links survive its faults.
+# discovery checks that nodes find each other through three kinds of broker, and that their links survive its faults. Most cases
+# run each seed on all three kinds.
 discovery() {
 	local package=./internal/acceptance/discoverytest status=0
 	export GOGC=400 GOSSIPTEST_BASE=$seed GOSSIPTEST_CHECK=none
-	GOSSIPTEST_RUNS=$(portion 12) go test -count=1 -cpu=1 -timeout=1h "$package" || status=1
-	GOSSIPTEST_RUNS=$(portion 140) go test -count=1 -cpu=1 -run='^TestListenerIsReplaced$' "$package" || status=1 # its faults are the rarest
+	GOSSIPTEST_RUNS=$(portion 4) go test -count=1 -cpu=1 -timeout=1h "$package" || status=1
+	GOSSIPTEST_RUNS=$(portion 47) go test -count=1 -cpu=1 -run='^TestListenerIsReplaced$' "$package" || status=1 # its faults are the rarest
 	full_size IdleTraffic -cpu=1 "$package" | grep -v '^=== ' || status=1
 	full_size 'Cluster.*|Search' ./transport/msgtransport | grep -Ev '^(=== | +--- PASS)' || status=1
 	return "$status"

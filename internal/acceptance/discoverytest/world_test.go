@@ -43,6 +43,7 @@ const (
 type world struct {
 	*gossiptest.Sim
 	broker *gossiptest.Broker
+	kind   gossiptest.Delivery
 	hosts  *gossiptest.Cluster[*process]
 	quirks atomic.Pointer[quirks]
 
@@ -53,10 +54,17 @@ type world struct {
 	written   []string   // the keys that every node must end up with
 }
 
-// run runs a case on a kind of broker that the seed chooses.
+// run runs a case on each kind of broker in a subtest, or under -short on one kind that the seed chooses.
 func run(t *testing.T, f func(*world)) {
 	t.Helper()
-	runOn(t, f, gossiptest.FanOut, gossiptest.WorkQueue, gossiptest.Takeover)
+	kinds := []gossiptest.Delivery{gossiptest.FanOut, gossiptest.WorkQueue, gossiptest.Takeover}
+	if testing.Short() {
+		runOn(t, f, kinds...)
+		return
+	}
+	for _, kind := range kinds {
+		t.Run(kind.String(), func(t *testing.T) { runOn(t, f, kind) })
+	}
 }
 
 func runOn(t *testing.T, f func(*world), kinds ...gossiptest.Delivery) {
@@ -70,11 +78,20 @@ func runOn(t *testing.T, f func(*world), kinds ...gossiptest.Delivery) {
 			return p
 		})
 		w.quirks.Store(new(quirks))
-		kind := pick(w, kinds...)
-		w.Log("the broker is of the kind", kind)
-		w.broker.SetModel(gossiptest.BrokerModel{Delivery: kind})
+		w.kind = pick(w, kinds...)
+		w.Log("the broker is of the kind", w.kind)
+		w.broker.SetModel(gossiptest.BrokerModel{Delivery: w.kind})
 		f(w)
 	})
+}
+
+func TestCasesRunOnEveryKindOfBroker(t *testing.T) {
+	shortrun.Skip(t, "one kind of broker stands for the others")
+	seen := make(map[gossiptest.Delivery]bool)
+	run(t, func(w *world) { seen[w.kind] = true })
+	if len(seen) != 3 {
+		t.Errorf("the case has run on %v, want three kinds", seen)
+	}
 }
 
 // pick returns the choice that the seed selects.
