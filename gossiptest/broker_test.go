@@ -179,6 +179,19 @@ func TestBrokerBottleneck(t *testing.T) {
 	}
 }
 
+func TestBrokerLatencyDoesNotFillTheQueue(t *testing.T) {
+	inBrokerBubble(t, BrokerModel{Latency: time.Minute, MaxQueue: 2}, func(t *testing.T, b *Broker) {
+		sub := subscribe(t, b, nil, "x")
+		sub.send("x", "abc")
+		b.SetModel(BrokerModel{Latency: time.Minute, MaxQueue: 2, MessageRate: 1})
+		sub.send("x", "def")
+		synctest.Sleep(time.Second)
+		sub.send("x", "gh")
+		synctest.Sleep(time.Hour)
+		sub.want("abcdeg")
+	})
+}
+
 func TestBrokerLimitsOnlySomeHosts(t *testing.T) {
 	RunSeeds(t, 1, func(s *Sim) {
 		b, c := NewBroker(s), idleHosts(s, 3)
@@ -266,6 +279,26 @@ func TestBrokerObeysPartitions(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestBrokerSendsKeptMessagesThroughTheNetwork(t *testing.T) {
+	RunSeeds(t, 1, func(s *Sim) {
+		s.Network(NetworkModel{Latency: time.Second, Jitter: -1})
+		b, c := NewBroker(s), idleHosts(s, 3)
+		b.SetModel(BrokerModel{Delivery: WorkQueue})
+		subscribe(s, b, c.Host(2), "x")
+		b.Disconnect("x")
+		subscribe(s, b, c.Host(0), "far").send("x", "a")
+		subscribe(s, b, c.Host(1), "near").send("x", "bcd")
+		c.PowerOff(1) // the messages outlast their publisher
+		c.Partition(0)
+		s.Rule(func(p *Packet) Verdict { return Verdict{Drop: string(p.Frame) == "c"} })
+		next := subscribe(s, b, c.Host(2), "x")
+		s.RunFor(time.Second / 2)
+		next.want("")
+		s.RunFor(time.Second)
+		next.want("bd")
+	})
 }
 
 // Hosts publish at the same instants, from timers that the simulator does not order, to a narrow work queue on a lossy network.
