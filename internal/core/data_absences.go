@@ -29,6 +29,10 @@ type absences struct {
 	at      int64  // the monotonic time at which witness.due must run next, or 0
 }
 
+// minSharedGrace is the least time, in nanoseconds, for which the absence of a node that shares a store counts after its end. An owner
+// that is still running needs one List to notice that its store is gone, and the keeper needs another to find the new one.
+const minSharedGrace = 30e9
+
 // An absence is an element of the list.
 type absence struct {
 	wire.Absence
@@ -77,6 +81,9 @@ func (a *absences) merge(x wire.Absence) {
 			if isEnded && y.countsTo > a.now.Mono {
 				// The member may have brought old values, or absences that only it knew of. Both need time to spread.
 				added.To, added.countsTo = max(added.To, y.To), a.now.Mono+a.store.Blind
+				if y.IsShared {
+					added.countsTo = max(added.countsTo, a.now.Mono+minSharedGrace)
+				}
 			}
 			return isEnded
 		})

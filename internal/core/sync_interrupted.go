@@ -109,7 +109,8 @@ func (u *catchUp) mayBeAhead(l *link) bool {
 	case s.syncedAt != 0:
 		return false
 	case s.heardAt != 0:
-		return s.peer.toReady == 0 || s.peer.toCaughtUp == 0 && !u.phase.isCaughtUp()
+		// A ready peer that is still republishing reports a ready node at one hop; see announced.
+		return s.peer.toReady == 0 || s.peer.toCaughtUp == 0 && (s.peer.toReady == 1 || !u.phase.isCaughtUp())
 	}
 	// The peer's first ping may have been queued behind its data. But the nodes of a new cluster close many surplus and
 	// duplicate links at that stage, which must not delay them.

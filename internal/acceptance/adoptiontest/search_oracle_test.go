@@ -26,6 +26,7 @@ type attempt struct {
 	isConfirmed bool   // whether the call has said that the write is stored
 	value       string // empty for a deletion
 	ttl         time.Duration
+	replaced    string // what the pod showed just before the call
 }
 
 type period struct{ from, to time.Duration }
@@ -38,8 +39,8 @@ func newOracle(s *gossiptest.Sim) oracle { return oracle{sim: s, writes: make(ma
 func newHits(p *pod) (*counter.Counter, error) { return counter.New(p.Gossip, "hits") }
 
 // attempt records a write, which call performs. The result of call is nil if the write is confirmed.
-func (o *oracle) attempt(key, value string, ttl time.Duration, call func() error) {
-	a := &attempt{value: value, ttl: ttl}
+func (o *oracle) attempt(p *pod, key, value string, ttl time.Duration, call func() error) {
+	a := &attempt{value: value, ttl: ttl, replaced: p.value(key)}
 	o.writes[key] = append(o.writes[key], a)
 	o.perform(a, call)
 }
@@ -75,13 +76,20 @@ func (o *oracle) isBinding(a *attempt, asOf time.Duration) bool {
 	return a.isConfirmed && a.to < asOf && !slices.ContainsFunc(o.losses, mayHaveLost)
 }
 
+// isForgotten reports whether a has expired a day ago, and had not replaced a permanent value. An older value that its pod did not know
+// of may then return, with any kind of store (rule G2).
+func (o *oracle) isForgotten(key string, a *attempt) bool {
+	isReplaced := func(old *attempt) bool { return old.value != "" && old.value == a.replaced && old.ttl == 0 }
+	return a.ttl > 0 && o.sim.Now() > a.from+a.ttl+day && !slices.ContainsFunc(o.writes[key], isReplaced)
+}
+
 // verify returns an error unless p shows, for each key, the last write that was binding at the given time, or a later attempt.
 func (o *oracle) verify(p *pod, asOf time.Duration) error {
 	for _, key := range slices.Sorted(maps.Keys(o.writes)) {
 		var allowed []string
 		var binding *attempt
 		for _, a := range o.writes[key] {
-			if o.isBinding(a, asOf) {
+			if o.isBinding(a, asOf) && !o.isForgotten(key, a) {
 				allowed, binding = nil, a
 			}
 			left := a.from + a.ttl - o.sim.Now()

@@ -503,24 +503,33 @@ func TestLeaveWhileReading(t *testing.T) {
 	})
 }
 
-// A pod reads the table, and then waits for seeds that it cannot reach. They take its store over, and then delete a key that it holds.
+// A pod reads the table, and then waits for seeds that it cannot reach. They take its store over again and again, and delete a key that it
+// holds. Its absence must not lapse between two takeovers.
 func TestWaitingPodUndoesNoDeletion(t *testing.T) {
-	shortrun.Skip(t, "simulates an hour")
-	run(t, func(d *deployment) {
+	shortrun.Skip(t, "simulates many takeovers")
+	each(t, []string{"future version", "short ping"}, func(d *deployment, how string) {
 		d.patience, d.common = day, []option{budget(100)}
+		if how == "short ping" {
+			d.common = append(d.common, tuned(func(c *gossip.Config) { c.Timers.Ping = 200 * time.Millisecond }))
+		}
 		old := d.startN(2)[0]
 		d.RunFor(2 * time.Minute)
 		old.set("job:token", "valid", stored)
-		d.RunFor(5 * time.Minute)
-		d.Faults(fault.Fault{Kind: fault.Partition, At: d.Now(), For: 55 * time.Minute, Nodes: []int{0, 1}})
+		if how == "future version" {
+			old.set("other", "1", versioned(old.now().Add(2*time.Hour)))
+		}
+		d.RunFor(2 * time.Minute)
+		end := d.Now() + 20*time.Minute
+		d.Faults(fault.Fault{Kind: fault.Partition, At: d.Now(), For: end - d.Now(), Nodes: []int{0, 1}})
 		d.startLater(func(*pod) {}, waitReady)
-		d.RunFor(20 * time.Minute)
-		d.until(20*time.Minute, "the store is gone", func() bool { return d.stores() == 2 })
+		d.RunFor(time.Minute)
+		d.until(5*time.Minute, "the store is gone", func() bool { return d.stores() == 2 })
 		d.RunFor(time.Minute)
 		old.set("job:token", "", stored)
-		d.RunFor(time.Minute)
-		old.churn(400)
-		d.RunFor(70*time.Minute - d.Now())
+		for range 8 {
+			old.churn(150)
+		}
+		d.RunFor(end + 2*time.Minute - d.Now())
 		old.want("job:token", "")
 	})
 }

@@ -159,6 +159,9 @@ func (a *Adopter) listWhileNotReady() {
 	}
 	a.isBusy = true
 	a.list(func(err error) {
+		if err != nil {
+			a.report(err)
+		}
 		a.endRound(err)
 		a.cfg.Jobs.After(a.interval(), a.listWhileNotReady)
 	})
