@@ -81,7 +81,7 @@ func (c *brokerConn) push(message []byte) {
 	}
 }
 
-// receive passes the messages to deliver, one at a time, until the connection ends.
+// receive passes the messages to deliver, one at a time, until the connection closes.
 func (c *brokerConn) receive(deliver func([]byte)) {
 	for {
 		message, ok := c.next()

@@ -12,7 +12,7 @@ import (
 type Broker World
 
 // Turn calls f in a step of r, and returns afterward. It therefore blocks while the host is paused. It returns an error, without
-// calling f, if the process has ended or if ctx is done first. Calls of one process at the same instant are ordered by their names.
+// calling f, if the process has stopped or if ctx is done first. Calls of one process at the same instant are ordered by their names.
 func (b *Broker) Turn(ctx context.Context, r *Run, name string, f func()) error {
 	return r.takeTurn(ctx, simnet.Out, name, 0, func(*call) bool {
 		r.host.used.Network = true

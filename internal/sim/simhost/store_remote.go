@@ -20,7 +20,7 @@ type RemoteStore interface {
 // Never is the duration of a request that does not arrive.
 const Never time.Duration = -1
 
-// TakeTurn blocks until the caller has a step of its own. It fails if ctx is done or the process has ended.
+// TakeTurn blocks until the caller has a step of its own. It fails if ctx is done or the process has stopped.
 func (r *Run) TakeTurn(ctx context.Context, name string) error {
 	return r.takeTurn(ctx, simnet.Out, name, 0, func(*call) bool { return true })
 }
@@ -28,7 +28,7 @@ func (r *Run) TakeTurn(ctx context.Context, name string) error {
 // Exchange makes one call that concerns key, under the host's faults StoreSlow and StoreError. The request arrives after the
 // duration there, which may be Never. Exchange then calls serve with the World locked, and returns after the duration back.
 //
-// Exchange returns an error early if ctx is done or the process ends. It does not call serve after it has returned.
+// Exchange returns an error early if ctx is done or the process stops. It does not call serve after it has returned.
 func (r *Run) Exchange(ctx context.Context, name, key string, there, back time.Duration, serve func()) error {
 	r.noteWrapper(ctx, key)
 	return r.takeTurn(ctx, simnet.Out, name, 0, func(k *call) bool {
