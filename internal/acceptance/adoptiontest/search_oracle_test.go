@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
@@ -26,6 +27,7 @@ type attempt struct {
 	isConfirmed bool   // whether the call has said that the write is stored
 	value       string // empty for a deletion
 	ttl         time.Duration
+	isVersioned bool
 	replaced    string // what the pod showed just before the call
 }
 
@@ -39,8 +41,8 @@ func newOracle(s *gossiptest.Sim) oracle { return oracle{sim: s, writes: make(ma
 func newHits(p *pod) (*counter.Counter, error) { return counter.New(p.Gossip, "hits") }
 
 // attempt records a write, which call performs. The result of call is nil if the write is confirmed.
-func (o *oracle) attempt(p *pod, key, value string, ttl time.Duration, call func() error) {
-	a := &attempt{value: value, ttl: ttl, replaced: p.value(key)}
+func (o *oracle) attempt(p *pod, key, value string, opts *gossip.WriteOptions, call func() error) {
+	a := &attempt{value: value, ttl: opts.TTL, isVersioned: !opts.Version.IsZero(), replaced: p.value(key)}
 	o.writes[key] = append(o.writes[key], a)
 	o.perform(a, call)
 }
@@ -76,11 +78,11 @@ func (o *oracle) isBinding(a *attempt, asOf time.Duration) bool {
 	return a.isConfirmed && a.to < asOf && !slices.ContainsFunc(o.losses, mayHaveLost)
 }
 
-// isForgotten reports whether a has expired a day ago, and had not replaced a permanent value. An older value that its pod did not know
-// of may then return, with any kind of store (rule G2).
+// isForgotten reports whether a has expired a day ago, and had not replaced a permanent value. An older version that its pod did not know
+// of may then return, with any kind of store (rules G2 and G16).
 func (o *oracle) isForgotten(key string, a *attempt) bool {
 	isReplaced := func(old *attempt) bool { return old.value != "" && old.value == a.replaced && old.ttl == 0 }
-	return a.ttl > 0 && o.sim.Now() > a.from+a.ttl+day && !slices.ContainsFunc(o.writes[key], isReplaced)
+	return a.isVersioned && a.ttl > 0 && o.sim.Now() > a.from+a.ttl+day && !slices.ContainsFunc(o.writes[key], isReplaced)
 }
 
 // verify returns an error unless p shows, for each key, the last write that was binding at the given time, or a later attempt.

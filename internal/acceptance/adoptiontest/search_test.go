@@ -351,7 +351,7 @@ func (x *search) request(client int, p *pod) {
 		})
 	case n == 1 && !x.isSkewed:
 		id := gossip.NodeID(1000 + client)
-		x.attempt(p, gossip.MakeKey(gossip.KeyBarredPrefix, fmt.Sprint(uint64(id))), value, 0, func() error {
+		x.attempt(p, gossip.MakeKey(gossip.KeyBarredPrefix, fmt.Sprint(uint64(id))), value, stored, func() error {
 			if value == "" {
 				return errors.Join(p.Unbar(id), flush())
 			}
@@ -368,7 +368,7 @@ func (x *search) request(client int, p *pod) {
 		if n%2 == 0 || x.isSkewed {
 			opts.Version = time.Now()
 		}
-		x.attempt(p, key, value, opts.TTL, func() error {
+		x.attempt(p, key, value, opts, func() error {
 			if err := p.write(key, value, opts); err != nil || opts.Stored {
 				return err
 			}
