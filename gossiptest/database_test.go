@@ -80,18 +80,18 @@ func TestDatabaseVerdicts(t *testing.T) {
 		verdict      gossiptest.StoreVerdict
 		applies      bool
 		wantErr      error
-		wantSeconds  time.Duration
+		want         time.Duration
 		then, atLast string // the value when Put returns, and an hour later
 	}{
 		{name: "succeeds", then: "v", atLast: "v"},
 		{name: "fails", verdict: gossiptest.StoreVerdict{Err: errReset}, wantErr: errReset},
 		{name: "fails after its effect", verdict: gossiptest.StoreVerdict{Err: errReset}, applies: true, wantErr: errReset, then: "v", atLast: "v"},
 		{name: "lands late", verdict: gossiptest.StoreVerdict{Err: errReset, Late: time.Minute}, wantErr: errReset, atLast: "v"},
-		{name: "stalls", verdict: gossiptest.StoreVerdict{Stall: 5 * time.Second}, wantSeconds: 5, then: "v", atLast: "v"},
-		{name: "times out", verdict: gossiptest.StoreVerdict{Stall: time.Minute}, wantErr: context.DeadlineExceeded, wantSeconds: 10},
-		{name: "ignores its context", verdict: gossiptest.StoreVerdict{Stall: time.Minute, IgnoresContext: true}, wantSeconds: 60, then: "v", atLast: "v"},
-		{name: "hangs", verdict: gossiptest.StoreVerdict{Hang: true}, wantErr: context.DeadlineExceeded, wantSeconds: 10},
-		{name: "hangs and lands", verdict: gossiptest.StoreVerdict{Hang: true, Late: time.Minute}, wantErr: context.DeadlineExceeded, wantSeconds: 10, atLast: "v"},
+		{name: "stalls", verdict: gossiptest.StoreVerdict{Stall: 5 * time.Second}, want: 5, then: "v", atLast: "v"},
+		{name: "times out", verdict: gossiptest.StoreVerdict{Stall: time.Minute}, wantErr: context.DeadlineExceeded, want: 10},
+		{name: "ignores its context", verdict: gossiptest.StoreVerdict{Stall: time.Minute, IgnoresContext: true}, want: 60, then: "v", atLast: "v"},
+		{name: "hangs", verdict: gossiptest.StoreVerdict{Hang: true}, wantErr: context.DeadlineExceeded, want: 10},
+		{name: "hangs and lands", verdict: gossiptest.StoreVerdict{Hang: true, Late: time.Minute}, wantErr: context.DeadlineExceeded, want: 10, atLast: "v"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var reported error
@@ -112,7 +112,7 @@ func TestDatabaseVerdicts(t *testing.T) {
 				took, then := time.Since(began), db.Dump()["k"]
 				time.Sleep(time.Hour)
 				atLast := db.Dump()["k"]
-				if !errors.Is(err, tt.wantErr) || !errors.Is(reported, tt.wantErr) || took == 0 || took/time.Second != tt.wantSeconds ||
+				if !errors.Is(err, tt.wantErr) || !errors.Is(reported, tt.wantErr) || took == 0 || took/time.Second != tt.want ||
 					then != tt.then || atLast != tt.atLast {
 					return fmt.Errorf("Put = %v after %v, Done got %v, and the value was %q and then %q; want %+v", err, took, reported, then, atLast, tt)
 				}
@@ -169,12 +169,12 @@ func TestDatabaseConnectionEndsWithItsProcess(t *testing.T) {
 
 func TestDatabaseUnderFaultsOfTheHost(t *testing.T) {
 	for _, tt := range []struct {
-		kind        fault.Kind
-		wantSeconds time.Duration
-		wantKeys    int
+		kind     fault.Kind
+		want     time.Duration
+		wantKeys int
 	}{
-		{kind: fault.StoreSlow, wantSeconds: 3, wantKeys: 1},
-		{kind: fault.Pause, wantSeconds: 60, wantKeys: 1},
+		{kind: fault.StoreSlow, want: 3, wantKeys: 1},
+		{kind: fault.Pause, want: 60, wantKeys: 1},
 		{kind: fault.StoreError},
 	} {
 		t.Run(tt.kind.String(), func(t *testing.T) {
@@ -184,7 +184,7 @@ func TestDatabaseUnderFaultsOfTheHost(t *testing.T) {
 				c.Host(0).Clock().Now()
 				s.Faults(fault.Fault{Kind: tt.kind, For: time.Minute, Nodes: []int{0}, Amount: 3})
 				err := c.App(0).Put(s.Context(), "k", nil)
-				if keys := db.Stats().Keys; keys != tt.wantKeys || (err == nil) != (keys == 1) || s.Now()/time.Second != tt.wantSeconds {
+				if keys := db.Stats().Keys; keys != tt.wantKeys || (err == nil) != (keys == 1) || s.Now()/time.Second != tt.want {
 					s.Errorf("Put = %v after %v, and has left %d keys; want %+v", err, s.Now(), keys, tt)
 				}
 			})
