@@ -27,6 +27,7 @@ func TestSearch(t *testing.T) {
 const (
 	searchEvents  = 10
 	searchClients = 2
+	roundTrips    = 20 * time.Millisecond
 
 	// shortLag is what a failover may lose at any instant. One that loses more must take minOutage, and no call may outlast it.
 	shortLag  = 10 * time.Second
@@ -182,6 +183,9 @@ func (x *search) startNamed(name string, isRestricted bool) {
 		x.Log("start of", name, "on", p.host, "restricted:", isRestricted, "error:", err)
 		if err == nil {
 			if x.restricted[p] = isRestricted; isFromZero {
+				if len(x.running) > 1 && x.verify(p, at) != nil {
+					x.RunFor(roundTrips) // the pod has caught up from one that started with it (rule D4)
+				}
 				x.check(p, at, "at a start from zero")
 			}
 			return
