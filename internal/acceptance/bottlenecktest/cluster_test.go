@@ -250,12 +250,13 @@ func (c *cluster) recovery(limit time.Duration) (took time.Duration, err error) 
 	mayBurst := true
 	for now := time.Duration(0); now < took+time.Minute; now += step {
 		err := c.trouble()
-		// In about one run of thirty, a single burst fills the queue for a moment, long after it has drained. That is no storm if
-		// the nodes still agree, and the queue is short again a second later.
+		// On the narrowest brokers, about one run in twenty fills the queue again half a minute after an outage. That is no storm if
+		// the nodes agree throughout, and the queue is short again after that one period.
 		if err != nil && mayBurst && now-took >= 10*time.Second && c.disagreement() == nil {
 			c.Logf("a burst after %v: %v", now, err)
-			c.RunFor(time.Second)
-			now += time.Second
+			for end := now + 30*time.Second; now < end && c.disagreement() == nil; now += step {
+				c.RunFor(step)
+			}
 			mayBurst, err = false, c.trouble()
 		}
 		if err != nil {

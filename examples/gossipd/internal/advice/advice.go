@@ -36,6 +36,7 @@ var phrases = []string{
 	"start with that ID or name, or set KeepNodeID", "start with that --name, or set --keep-id",
 	"start with that ClusterID", "start with that --cluster",
 	", or set SharedStore on all nodes and give them an empty one", "",
+	"nodes with SharedStore use it", "several nodes share it",
 	"set SharedStore on this node too, or give it a store of its own", "use another --store",
 	"each node its own store", "each node its own --store",
 	"Store.Get returns stale values, although it must see every Put that has returned", "its file system returns stale data",

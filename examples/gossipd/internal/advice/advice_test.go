@@ -38,6 +38,7 @@ var goAdvice = regexp.MustCompile(`\b([Rr]aise|[Ll]ower|[Ss]et|[Uu]se|call|corre
 
 // unreachable has a part of each message with such advice that the users of gossipd do not see.
 var unreachable = []string{
+	"a node without SharedStore has used it",
 	// gossipd validates or sets these itself.
 	"Config.Name", "Config.ClusterID", "KeepNodeID", "KeepSentinel", "Repair requires", "NoWait is set", "Info.Expires",
 	"create Options.TLS", "in the result of GetConfigForClient", "set WatchOptions.Prefix", "inspect.Options{Private: true}", "open the page at localhost",
