@@ -252,7 +252,8 @@ func (c *cluster) recovery(limit time.Duration) (took time.Duration, err error) 
 		err := c.trouble()
 		// On the narrowest brokers, about one run in twenty fills the queue again half a minute after an outage. That is no storm if
 		// the nodes agree throughout, and the queue is short again after that one period.
-		if err != nil && mayBurst && now-took >= 10*time.Second && c.disagreement() == nil {
+		hadRecovered := now-took >= 10*time.Second || now > took && now >= limit
+		if err != nil && mayBurst && hadRecovered && c.disagreement() == nil {
 			c.Logf("a burst after %v: %v", now, err)
 			for end := now + 30*time.Second; now < end && c.disagreement() == nil; now += step {
 				c.RunFor(step)

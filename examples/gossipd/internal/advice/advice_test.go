@@ -38,10 +38,11 @@ var goAdvice = regexp.MustCompile(`\b([Rr]aise|[Ll]ower|[Ss]et|[Uu]se|call|corre
 
 // unreachable has a part of each message with such advice that the users of gossipd do not see.
 var unreachable = []string{
-	"a node without SharedStore has used it",
 	// gossipd validates or sets these itself.
 	"Config.Name", "Config.ClusterID", "KeepNodeID", "KeepSentinel", "Repair requires", "NoWait is set", "Info.Expires",
 	"create Options.TLS", "in the result of GetConfigForClient", "set WatchOptions.Prefix", "inspect.Options{Private: true}", "open the page at localhost",
+	// gossipd shares no store.
+	"a node without SharedStore has used it",
 	// gossipd derives no typed keys.
 	"call For with each part",
 	// gossipd makes no calls.
