@@ -102,7 +102,7 @@ race() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle="$seed" -
 
 # These patterns divide the root module for the race detector. The sequential packages do most of their work on one
 # goroutine, where the detector is ten times slower and cannot find anything.
-sequential_packages='/(internal/core|internal/wire|internal/syskeys|internal/node/infodb|internal/lint|gossiptest/sim)(/|$)'
+sequential_packages='/(internal/core|internal/wire|internal/syskeys|internal/node/infodb|internal/lint|internal/sim/(check|measure|search)|gossiptest/sim)(/|$)'
 kit_packages='/(examples|gossiptest|sim)(/|$)'
 
 # library_packages prints the concurrent packages of the library, and threadtest.

@@ -8,7 +8,7 @@ library() { compiler; race $(short) -timeout=1h $(library_packages); }
 kit() {
 	compiler
 	together "race $(short) -timeout=1h $(go list ./... | grep -E "$kit_packages" | grep -Ev "$sequential_packages")" \
-		"race $(short) -timeout=1h -run=Production|Seeds|Traces|^TestOutages\$|^TestOverload\$ ./gossiptest/sim ./gossiptest/sim/search"
+		"race $(short) -timeout=1h -run=Production|Seeds|Traces|^TestOutages\$|^TestOverload\$ ./gossiptest/sim ./internal/sim/search"
 }
 
 acceptance() { compiler; race $(short) -timeout=2h ./internal/acceptance/...; }

@@ -15,13 +15,13 @@ schedules() {
 
 # seeds simulates $1 random fault schedules with the test $2 (default TestSeeds). A failure prints its seed.
 seeds() {
-	GOGC=800 go test -count=1 -v -timeout=2h -run="^${2:-TestSeeds}\$" ./gossiptest/sim/search -base="$seed" -seeds="$1"
+	GOGC=800 go test -count=1 -v -timeout=2h -run="^${2:-TestSeeds}\$" ./internal/sim/search -base="$seed" -seeds="$1"
 }
 
 # meetings simulates the bootstrap of $1 clusters whose resolvers initially return only some of the nodes, no nodes,
 # or dead nodes.
 meetings() {
-	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./gossiptest/sim/search -base="$seed" -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
+	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./internal/sim/search -base="$seed" -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
 }
 
 # model runs each test of modeltest in a process of its own, because a plan uses only one CPU.

@@ -9,6 +9,9 @@
 // With -svg, it draws the cluster at the end of the last trial, showing all links and one node's broadcast tree.
 // With -html, it runs a separate simulation with the same size, seed and network settings, and writes a web page
 // that animates it. The page shows each frame in flight and when each node receives an update.
+//
+// The measurements come from an internal package, so a copy of this command does not build in another module. To write a
+// simulation of your own, use package [sim].
 package main
 
 import (
@@ -23,7 +26,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/simulate/picture"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
+	"github.com/grapevine-go/grapevine/internal/sim/measure"
 )
 
 // options holds the command-line flags.

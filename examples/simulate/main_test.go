@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
+	"github.com/grapevine-go/grapevine/internal/sim/measure"
 )
 
 func TestSimulate(t *testing.T) {

@@ -119,8 +119,8 @@ const (
 //   - If it changes the behavior of a store or resolver call, implement it in internal/sim/simhost/store.go. If it
 //     needs an action when the fault begins or ends, add the action to internal/sim/simhost/faults.go.
 //   - If it is a network fault, implement its effect in internal/sim/simnet, and apply it in ApplyFaults in
-//     internal/sim/simhost/faults.go, which gossiptest.Weather also uses. For sim/search to support it too, apply it in
-//     Set.Disturb in internal/sim/activefaults instead, and add it to the kinds that sim/search allows.
+//     internal/sim/simhost/faults.go, which gossiptest.Weather also uses. For internal/sim/search to support it too,
+//     apply it in Set.Disturb in internal/sim/activefaults instead, and add it to the kinds that the search allows.
 //   - If it acts between two sets of nodes, or ignores Nodes, add it to the lists in gossiptest/sim_fault_mistakes.go.
 //   - If some Amount has no effect, add it to hasNeutralAmount in gossiptest/sim_effects.go.
 //   - Add it to the tests that list every kind. They fail until you do.

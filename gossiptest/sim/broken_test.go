@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/sim/check"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 

@@ -71,6 +71,5 @@
 //     node reports to its application, and [Options.OnEvent] for each frame, link change and node start.
 //     [Swarm.Observe] reports every step of every node, for checking invariants.
 //
-// Package measure benchmarks simulated clusters, package check verifies the protocol's guarantees, and package
-// search looks for faults that violate them.
+// The command examples/simulate uses this package to measure the latency and traffic of a cluster.
 package sim

@@ -32,6 +32,7 @@ const (
 	users   = `\./(examples|internal/thirdparty)/.*`               // the code that uses the library as any other program would
 	sizing  = `\./examples/gossipd/internal/config`                // sizes gossipd for its memory
 	waiting = `\./examples/gossipd/internal/(daemon|rooms|server)` // the packages that wait for a stage of the start
+	figures = `\./examples/simulate`                               // a tool that is run from the repository, and not copied
 	library = `[^./]+\.[^/]+/.*`                                   // any package outside the standard library and this repository
 )
 
@@ -73,7 +74,7 @@ var forbidden = []struct {
 		why: "production code does not link test code",
 	},
 	{
-		from: `\./gossiptest/(sim.*|fault|memnet|gossipfake|locks)`, to: `testing`,
+		from: `\./gossiptest/(sim|fault|memnet|gossipfake|locks)|\./internal/sim/measure`, to: `testing`,
 		why: "ordinary programs use this package",
 	},
 	{
@@ -88,7 +89,14 @@ var forbidden = []struct {
 		from: `.*`, exceptFrom: kit + `|` + users, to: `github.com/google/go-cmp/.*`,
 		why: "production code does not link test code",
 	},
-	{from: users, exceptFrom: sizing + `|` + waiting, to: `\./internal/.*`, direct: true, why: "examples and comparisons use only the public API"},
+	{
+		from: users, exceptFrom: figures + `|` + sizing + `|` + waiting, to: `\./internal/.*`, direct: true,
+		why: "examples and comparisons use only the public API",
+	},
+	{
+		from: figures, to: `\./internal/.*`, exceptTo: `\./internal/sim/measure`, direct: true,
+		why: "the command simulate takes only its measurements from the library's internals",
+	},
 	{
 		from: sizing, to: `\./internal/.*`, exceptTo: `\./internal/platform/memlimit`, direct: true,
 		why: "gossipd shares only the detection of memory limits with the library",

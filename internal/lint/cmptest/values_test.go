@@ -27,7 +27,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
 	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -327,15 +326,12 @@ var withErrors = map[string]func(t *testing.T) any{
 		return l.Stats()
 	},
 	"gossiptest.StoreVerdict.Err": func(*testing.T) any { return gossiptest.StoreVerdict{Err: errDisk} },
-	"search.Failure.Err": func(t *testing.T) any {
-		return search.SeedsOf(func(uint64) search.Schedule { return search.Schedule{} }, 1, 1).Failures[0]
-	},
 }
 
 // arbitraryErrors lists the fields of withErrors that can hold an error of any type, for which go-cmp needs InfoOptions or
 // cmpopts.EquateErrors. Wrapping the error would break programs that use == or a type assertion on the field.
 var arbitraryErrors = []string{
-	"gossip.Status.StoreError", "gossip.RefusedEntry.Err", "gossiptest.StoreVerdict.Err", "ratelimit.Stats.Err", "search.Failure.Err",
+	"gossip.Status.StoreError", "gossip.RefusedEntry.Err", "gossiptest.StoreVerdict.Err", "ratelimit.Stats.Err",
 }
 
 // undecodable returns a node, and a family of keys whose member "a" has a value that cannot be decoded.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 )
 
 // TestGenerate checks that generated schedules have the properties that Generate promises.

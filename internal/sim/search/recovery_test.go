@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 

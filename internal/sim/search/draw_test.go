@@ -3,7 +3,7 @@ package search_test
 import (
 	"testing"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 )
 
 // TestHandover checks that nodes merge the partial states that they received from a crashed node, even while they

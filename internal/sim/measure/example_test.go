@@ -3,7 +3,7 @@ package measure_test
 import (
 	"fmt"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
+	"github.com/grapevine-go/grapevine/internal/sim/measure"
 )
 
 // This example crashes one of ten nodes while an update is propagating.

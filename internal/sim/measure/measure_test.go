@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
+	"github.com/grapevine-go/grapevine/internal/sim/measure"
 )
 
 func run(t *testing.T, o measure.Options) measure.Result {

@@ -3,7 +3,7 @@ package search_test
 import (
 	"fmt"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 )
 
 // In this example, two nodes write the same key on opposite sides of a partition.

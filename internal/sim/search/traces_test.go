@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/measure"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 	"github.com/grapevine-go/grapevine/internal/sim/tracetest"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 )
 
 var meetings = flag.Int("meetings", 12, "`number` of networks of TestMeet, from the seed -base on; with -v, it prints each")

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
+	"github.com/grapevine-go/grapevine/internal/sim/check"
 )
 
 // settled returns a cluster of n nodes with a checker attached. Node 3 has written often enough for its broadcast

@@ -20,8 +20,8 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
 	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
+	"github.com/grapevine-go/grapevine/internal/sim/check"
 )
 
 // Limit is how long nodes may take to converge after all faults have ended.

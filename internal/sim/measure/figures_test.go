@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
+	"github.com/grapevine-go/grapevine/internal/sim/measure"
 )
 
 // recount independently computes a trial's measurements from its options and event log.

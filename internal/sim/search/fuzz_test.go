@@ -3,7 +3,7 @@ package search_test
 import (
 	"testing"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 )
 
 // FuzzSchedule checks that no schedule breaks a rule.

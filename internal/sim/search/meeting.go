@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
+	"github.com/grapevine-go/grapevine/internal/sim/check"
 )
 
 // Meeting is the result of [Meet]. It describes how disconnected components of a cluster merged.

@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 )
 
 var (
@@ -22,7 +22,7 @@ func trySeeds(t *testing.T, draw func(uint64) search.Schedule) search.Summary {
 	}
 	sum := search.SeedsWith(runAndRecover, draw, *base, count("seeds", *seeds, 2))
 	for _, f := range sum.Failures {
-		t.Errorf("%v\nreplay it: go test -count=1 -v -run='^%s$' ./gossiptest/sim/search -base=%d -seeds=1", f.Err, t.Name(), f.Schedule.Seed)
+		t.Errorf("%v\nreplay it: go test -count=1 -v -run='^%s$' ./internal/sim/search -base=%d -seeds=1", f.Err, t.Name(), f.Schedule.Seed)
 	}
 	t.Logf("%d seeds from %d on: %d steps, quiet after %v at most, %d updates not counted", sum.Seeds, *base, sum.Steps, sum.Quiet, sum.Restless)
 	return sum

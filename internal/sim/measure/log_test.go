@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/measure"
+	"github.com/grapevine-go/grapevine/internal/sim/measure"
 )
 
 // TestFaultsHappenAsRequested compares the faults in the event log with the options.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
+	"github.com/grapevine-go/grapevine/internal/sim/check"
 )
 
 // This example partitions and heals a cluster while checking every step.

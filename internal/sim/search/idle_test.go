@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 )
 
 // withIdlePeriods returns the schedule of search.Draw, with a pause of one to three minutes before its first fault and at

@@ -9,7 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
-	"github.com/grapevine-go/grapevine/gossiptest/sim/search"
+	"github.com/grapevine-go/grapevine/internal/sim/search"
 )
 
 // run parses and runs a schedule. It calls probe with the Swarm before the start.
