@@ -3,8 +3,8 @@ module example.com/tools
 go 1.27.0
 
 require (
-	github.com/chromedp/cdproto v0.162.10
-	github.com/chromedp/chromedp v0.25.2
+	github.com/chromedp/cdproto v0.162.11
+	github.com/chromedp/chromedp v0.25.3
 	golang.org/x/tools v0.54.0
 	k8s.io/api v0.38.0
 	k8s.io/apimachinery v0.38.0

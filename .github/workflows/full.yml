@@ -21,10 +21,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the compatibility checks build the latest release
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
           go-version: 1.27.x
           cache-dependency-path: "**/go.sum"
@@ -40,7 +40,7 @@ jobs:
         env:
           TARGET: ${{ matrix.target }}
           SEED: ${{ inputs.seed || 'new' }}
-      - uses: actions/upload-artifact@v6
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: logs-${{ matrix.target }}
