@@ -70,10 +70,7 @@ seeded_tests() {
 }
 
 # databases tests bbolt and etcd under crashes and power loss, on 100 seeds.
-databases() {
-	lint_module internal/thirdparty/databases
-	with_overlay databases_tests -seeded
-}
+databases() { with_overlay databases_tests -seeded; }
 databases_tests() { (cd internal/thirdparty/databases && GOSSIPTEST_RUNS=100 isolated_test -v .); }
 
 # replays checks that simulations of complete nodes, goroutines included, are deterministic. With one CPU or two, and

@@ -12,9 +12,11 @@ examples() {
 	go -C examples/gossipd test -count=1 -tags=clients -run='^TestClients' .
 }
 
-# thirdparty checks the test of Alertmanager, and the comparisons with other systems.
+# thirdparty checks the test of Alertmanager, and the comparisons with other systems. It only builds and lints the tests of
+# bbolt and etcd, which "make kit ONLY=databases" runs.
 thirdparty() {
 	local dir
+	lint_module internal/thirdparty/databases
 	get_redis
 	for dir in internal/thirdparty/{silences,compare}; do
 		lint_module "$dir"
