@@ -26,10 +26,6 @@ var (
 	// them, so the member is another implementation of the protocol, or a descriptor that a program has published.
 	ErrUnsupported = errors.New("calls: member does not support calls")
 
-	// ErrDialOnly is [gossip.ErrDialOnly]. No call returns it, because a call reaches a member that sets
-	// [gossip.Config.DialOnly] through one of its hubs, and fails with ErrUnreachable if it has no live hub.
-	ErrDialOnly = gossip.ErrDialOnly
-
 	// ErrUnreachable means that the connection to the member could not be opened, was refused or was lost. The error
 	// also wraps the cause, such as [gossip.ErrUnauthorized].
 	ErrUnreachable = gossip.ErrUnreachable
@@ -103,7 +99,7 @@ func MayHaveRun(err error) bool {
 	case errors.As(err, &e):
 		return e.MayHaveRun
 	}
-	notRun := []error{ErrUnknownMember, ErrUnsupported, ErrDialOnly, ErrNoHandler, ErrBusy, ErrBadRequest, ErrDraining}
+	notRun := []error{ErrUnknownMember, ErrUnsupported, ErrNoHandler, ErrBusy, ErrBadRequest, ErrDraining}
 	return !slices.ContainsFunc(notRun, func(target error) bool { return errors.Is(err, target) })
 }
 

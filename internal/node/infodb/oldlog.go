@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -126,37 +125,4 @@ func (sc *scan) oldRange() span {
 		r[0] = first
 	}
 	return r
-}
-
-// checkReplacedChunks returns an error that wraps ErrOtherStore if the last replaced chunk is newer than all segments. An earlier release
-// has then run on a backup that was copied over the store. The segments are out of date, and would have its chunks deleted unread.
-//
-// It applies only to an open index, and must precede the closing. A call that an earlier release has under way can overwrite a chunk too.
-func (db *DB) checkReplacedChunks(ctx context.Context) error {
-	l, err := db.list(ctx)
-	if err != nil || !slices.ContainsFunc(sortedIDs(l.segments), func(x id) bool { return x.run != oldRun }) {
-		return err
-	}
-	sc, err := db.scan(ctx, db.owner, nil, nil, nil)
-	if err != nil {
-		return err
-	}
-	last, current := id{run: oldRun}, sc.current()
-	for x := range sc.segments {
-		if x.run == oldRun && !db.index.excludes(x) && sc.replaced.has(x) {
-			last.n = max(last.n, x.n)
-		}
-	}
-	if last.n == 0 || len(current) == 0 {
-		return nil
-	}
-	s, err := db.readSegment(ctx, last)
-	if isFailure(err) {
-		return err
-	}
-	if err != nil || newKeyReader().eachKey(s, func(string, int) {}) != nil || s.Seq <= current[len(current)-1].Seq {
-		return nil
-	}
-	return fmt.Errorf("%w: an earlier release has written %q after the upgrade; if it has run on a restored backup, "+
-		"delete the keys that begin with %q, and otherwise only that key", ErrOtherStore, last.key(), segmentPrefix)
 }
