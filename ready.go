@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/platform/privatehttp"
 )
 
@@ -69,8 +69,8 @@ func OperatorHandler(n *Node) http.Handler {
 		}
 		if err := action(); err != nil {
 			reason := err.Error()
-			for _, advice := range []string{"bootstrap one of its nodes", "bootstrap this node"} {
-				reason = strings.Replace(reason, advice, advice+" with POST "+r.URL.EscapedPath()+"?bootstrap", 1)
+			if errors.Is(err, seeds.ErrWaivable) {
+				reason += fmt.Sprintf(" (to bootstrap as a last resort, send POST %s?bootstrap)", r.URL.EscapedPath())
 			}
 			http.Error(w, reason, http.StatusServiceUnavailable)
 			return
