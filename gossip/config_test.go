@@ -27,7 +27,7 @@ func TestNewReportsAllProblems(t *testing.T) {
 			Commands: -4, CommandBytes: 1},
 		Timers: gossip.Timers{
 			Ping: -1, Advert: -1, Graft: -1, Pace: -1, Resolve: -1, TombstoneTTL: -2, MaxSkew: -1,
-			Sentinel: -1, ClusterID: -1, Dial: -1, Shutdown: -1,
+			Sentinel: -1, ClusterID: -1, Dial: -1, Shutdown: -1, Counter: -1,
 		},
 	})
 	if !errors.Is(err, gossip.ErrConfig) {
@@ -39,7 +39,7 @@ func TestNewReportsAllProblems(t *testing.T) {
 		"Limits.CommandBytes",
 		"Timers.Ping", "Timers.Advert", "Timers.Graft", "Timers.Pace", "Timers.Resolve",
 		"Timers.TombstoneTTL", "Timers.MaxSkew",
-		"Timers.Sentinel", "Timers.ClusterID", "Timers.Dial", "Timers.Shutdown",
+		"Timers.Sentinel", "Timers.ClusterID", "Timers.Dial", "Timers.Shutdown", "Timers.Counter",
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("New = %v, want it to name %s", err, want)

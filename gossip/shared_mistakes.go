@@ -86,6 +86,7 @@ func (g *Gossip) warnAboutMistakes(c *Config) {
 		{"Timers.ClusterID", t.ClusterID, time.Millisecond},
 		{"Timers.Dial", t.Dial, time.Millisecond},
 		{"Timers.Shutdown", t.Shutdown, time.Millisecond},
+		{"Timers.Counter", t.Counter, time.Millisecond},
 	} {
 		if 0 < s.value && s.value < s.least {
 			warn("duration is too short to be intended; it is in nanoseconds, so write 5 * time.Second for 5 s", s.name, s.value)

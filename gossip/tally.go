@@ -70,6 +70,7 @@ func (g *Gossip) shares() *tally.Shares {
 		g.owned.shares.CompareAndSwap(nil, tally.NewShares(tally.Config{
 			Suffix:  fmt.Sprintf("%s%016x", separator, g.coreConfig().Instance),
 			Slots:   max(1, g.cfg.Limits.Commands/8),
+			Pause:   g.cfg.Timers.Counter,
 			Clock:   &g.clock,
 			Records: g.records,
 			Post:    g.inbox.call,

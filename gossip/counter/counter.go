@@ -11,11 +11,12 @@
 //
 // A node that leaves or stops publishes its final share first, unless it has no capacity for the share. A node that
 // crashes loses the additions that had reached neither another node nor its Store. If the node was connected, those are
-// the additions of the last 250 ms or so, and any that a limit such as [gossip.Limits.WriteRate] has held back; see
-// [Counter.Err]. Otherwise they are all additions since the node was cut off.
+// the additions of about the last [gossip.Timers.Counter], which is 250 ms by default, and any that a limit such as
+// [gossip.Limits.WriteRate] has held back; see [Counter.Err]. Otherwise they are all additions since the node was cut off.
 //
 // To keep additions through a crash during a partition, or through a restart of all nodes, give the nodes a store. If
-// [gossip.Config.KeepInfos] is set, it must cover the prefix name+":". A crash can then still lose those of the last two seconds or so.
+// [gossip.Config.KeepInfos] is set, it must cover the prefix name+":". A crash can then still lose the additions
+// that the node has not published, and those that it has published in the last two seconds or so.
 //
 // # Cost
 //
@@ -24,6 +25,9 @@
 // has seen the final value of another run's share. If nodes are replaced routinely, as pods are, put a period in
 // the name, such as "hits:2026-12", and use [NewExpiring]. The cost then depends only on the runs within one TTL. A
 // name without entries takes no memory, so a program may create a Counter for each request.
+//
+// Each publication of a share is a write that every node receives. If nodes keep adding to many counters, such as one for
+// each tenant, raise [gossip.Timers.Counter].
 package counter
 
 import (
@@ -83,7 +87,8 @@ func (c *Counter) Err() error { return hook.Of(c.g).Tallies.Refusal(c.own.Key())
 
 // Delete resets the counter to zero on all nodes, by deleting every share that this node has heard of. Each share leaves
 // a tombstone. Later additions count from zero. An addition that another node makes concurrently may or may not be
-// deleted, and all nodes agree on the outcome.
+// deleted, and all nodes agree on the outcome. An addition counts as concurrent until its node has published it; see
+// [gossip.Timers.Counter].
 //
 // If another node is cut off during the deletion, the additions that it makes afterward are kept, provided that it
 // is still running when the partition heals. It may lose the earliest of them if it has published its share more

@@ -148,7 +148,7 @@ func (a *app) config(r *rand.Rand) grapevine.Config {
 		c.Timers = gossip.Timers{Ping: time.Second, Advert: maybe(r, 100*time.Millisecond), Graft: maybe(r, 200*time.Millisecond),
 			Pace: maybe(r, time.Millisecond), Resolve: maybe(r, 5*time.Second), TombstoneTTL: time.Hour, MaxSkew: maybe(r, time.Second),
 			Sentinel: maybe(r, 10*time.Second), ClusterID: maybe(r, time.Minute), Dial: maybe(r, 2*time.Second),
-			Shutdown: maybe(r, 3*time.Second), Quiet: maybe(r, 5*time.Second)}
+			Shutdown: maybe(r, 3*time.Second), Quiet: maybe(r, 5*time.Second), Counter: 500 * time.Millisecond}
 		c.ProtectDeletions = []string{"kept:"}
 		c.Observer = &gossip.Observer{
 			LinkUp:      func(p gossip.Peer) { a.observe("link up", p.NodeID) },

@@ -111,9 +111,9 @@ type Tallies interface {
 // for concurrent use, and need not be closed.
 //
 // The node publishes the count in decimal, under a key that no other run of any node uses. It writes the first
-// addition immediately, later ones at most every 250 ms, and the final count when it leaves or stops. The writes may
-// use the capacity that gossip.Limits reserves for running the cluster. A write that is still refused is logged and
-// retried.
+// addition immediately, later ones as gossip.Timers.Counter says, and the final count when it leaves or stops. The
+// writes may use the capacity that gossip.Limits reserves for running the cluster. A write that is still refused is
+// logged and retried.
 //
 // If the entry is deleted or expires, the count starts again from zero. The entry keeps the version of its first
 // write, so that a deletion wins against concurrent additions. Its timestamp, age and TTL therefore count from that

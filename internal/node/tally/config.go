@@ -20,6 +20,9 @@ type Config struct {
 	// gossip.Limits.Commands, so that a full queue cannot starve them, and therefore need a limit of their own.
 	Slots int
 
+	// Pause is the time between two writes of a busy share; see gossip.Timers.Counter. It must be at least [Interval].
+	Pause time.Duration
+
 	// Clock tells the time and sets the timers.
 	Clock *jobs.Clock
 

@@ -6,7 +6,7 @@
 // never conflict. Package counter sums those entries. This package deals only with the entries of its own run, and has two parts:
 //
 //   - [Shares] collects additions from any goroutine, and decides when to queue a write. It writes the first addition
-//     immediately, and later ones at most once per [Interval].
+//     immediately, and later ones at most once per [Config.Pause], which is 250 ms in the example below.
 //   - A [Writer] applies each queued write on the event loop, where it adds the pending additions to the entry that the
 //     replica has at that moment. The entry is the only record of the total, so the count starts again from zero if the
 //     entry is deleted or expires.

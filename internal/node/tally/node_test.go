@@ -61,6 +61,7 @@ func withNode(t *testing.T, f func(*testing.T, *fakeNode)) {
 		n.shares = NewShares(Config{
 			Suffix:     "@1",
 			Slots:      slots,
+			Pause:      Interval,
 			Clock:      n.clock,
 			Records:    &n.records,
 			Post:       n.post,

@@ -1,6 +1,7 @@
 package tally
 
 import (
+	"container/list"
 	"errors"
 	"log/slog"
 	"slices"
@@ -11,7 +12,7 @@ import (
 )
 
 // Interval is the minimum time between two writes of one share. Only the writes of [Shares.Final] may follow sooner.
-// It also paces the retries of a refused write. The documentation of package counter states its value.
+// It also paces the retries of a refused write, whatever [Config.Pause] is. The documentation of gossip.Timers.Counter states its value.
 const Interval = 250 * time.Millisecond
 
 // schedule begins a cycle of the active share s, or retires s if it has nothing to publish.
@@ -130,7 +131,7 @@ func (all *Shares) submit(s *Share) bool {
 	case cause != nil:
 		all.pause(s, wait, cause)
 	default: // the writes of other shares may still fit, so they need not wait
-		all.rest(s)
+		all.rest(s, Interval)
 	}
 	all.freeSlot()
 	return false
@@ -192,35 +193,56 @@ type restingShare struct {
 	until int64
 }
 
-// rest ends a cycle of s. All resting shares use one timer, because each timer that fires starts a goroutine, and the
-// runtime keeps memory for the largest number of goroutines that it has ever had.
-func (all *Shares) rest(s *Share) {
-	until := all.cfg.Clock.Now().Mono + int64(Interval)
+// pausesPerTTL is the number of writes that a busy share makes at least within its TTL, so that its entry does not expire between
+// two of them. The documentation of gossip.Timers.Counter states its value.
+const pausesPerTTL = 4
+
+// pauseAfter returns how long a share rests after it has written an entry with the given TTL. Rounding limits the number of
+// different pauses, each of which needs a timer.
+func (all *Shares) pauseAfter(ttl time.Duration) time.Duration {
+	if ttl == 0 {
+		return all.cfg.Pause
+	}
+	return min(all.cfg.Pause, max(Interval, (ttl/pausesPerTTL).Truncate(Interval)))
+}
+
+// rest ends a cycle of s, and begins the next one after the pause. All shares with the same pause use one timer, because each timer
+// that fires starts a goroutine, and the runtime keeps memory for the largest number of goroutines that it has ever had.
+func (all *Shares) rest(s *Share, pause time.Duration) {
+	until := all.cfg.Clock.Now().Mono + int64(pause)
 	all.mu.Lock()
-	all.resting.PushBack(restingShare{s, until})
-	isFirst := all.resting.Len() == 1
+	resting, hasTimer := all.resting[pause]
+	if !hasTimer {
+		resting = list.New()
+		all.resting[pause] = resting
+	}
+	resting.PushBack(restingShare{s, until})
 	all.mu.Unlock()
 
-	if isFirst {
-		all.cfg.Clock.Source.AfterFunc(Interval, all.wake)
+	if !hasTimer {
+		all.cfg.Clock.Source.AfterFunc(pause, func() { all.wake(pause) })
 	}
 }
 
-// wake begins the next cycle of the shares that have rested, and sets the timer for the remaining ones.
-func (all *Shares) wake() {
+// wake begins the next cycle of the shares that have rested for the given pause, and sets the timer for the remaining ones.
+func (all *Shares) wake(pause time.Duration) {
 	now := all.cfg.Clock.Now().Mono
 	var due []*Share
 	var wait time.Duration
 
 	all.mu.Lock()
-	for all.resting.Len() > 0 {
-		first := all.resting.Front().Value.(restingShare)
+	resting := all.resting[pause]
+	for resting.Len() > 0 {
+		first := resting.Front().Value.(restingShare)
 		if first.until > now {
 			wait = time.Duration(first.until - now)
 			break
 		}
-		all.resting.Remove(all.resting.Front())
+		resting.Remove(resting.Front())
 		due = append(due, first.share)
+	}
+	if resting.Len() == 0 {
+		delete(all.resting, pause)
 	}
 	all.mu.Unlock()
 
@@ -228,14 +250,18 @@ func (all *Shares) wake() {
 		all.schedule(s)
 	}
 	if wait > 0 {
-		all.cfg.Clock.Source.AfterFunc(wait, all.wake)
+		all.cfg.Clock.Source.AfterFunc(wait, func() { all.wake(pause) })
 	}
 }
 
 // Applied lets s rest, and gives the slot of its write to the next share. The event loop calls it once for each write that
 // [Config.Submit] has queued, after [Writer.Apply], whether or not the core has accepted the write.
 func (all *Shares) Applied(s *Share) {
-	all.rest(s)
+	s.mu.Lock()
+	pause := s.pause
+	s.mu.Unlock()
+
+	all.rest(s, pause)
 	all.freeSlot()
 	all.advance()
 }

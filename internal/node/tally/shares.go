@@ -17,7 +17,7 @@ import (
 // [Shares.Open], and may keep it and use it from any goroutine.
 //
 // An active share goes through a cycle: it waits for its turn, its write is queued, the loop applies the write, and it
-// rests for [Interval]. If nothing is pending by then, it is retired, and the next addition opens a new share.
+// rests; see Shares.pauseAfter. If nothing is pending by then, it is retired, and the next addition opens a new share.
 type Share struct {
 	key string
 
@@ -25,6 +25,7 @@ type Share struct {
 	pending uint64        // the additions that no write has taken
 	ttl     time.Duration // of the next write, or 0 if the entry does not expire
 	err     error         // why the last write was refused, or nil
+	pause   time.Duration // how long the share rests after the write that the loop has applied last
 
 	// While the loop applies a write, taken holds the additions that the write has taken from pending, and total is the
 	// value of the write. Otherwise both are zero.
@@ -49,13 +50,18 @@ type Shares struct {
 
 	mu      sync.Mutex // guards the fields below
 	waiting list.List  // of *Share, in the order of their turns
-	resting list.List  // of restingShare, in order of time; a call to wake is due if the list is not empty
 	queued  int        // number of writes in the command queue
 	paused  error      // the refusal because of which all shares wait for a timer, or nil
+
+	// resting has a list of restingShare for each length of pause, so that each list is in order of time. No list is empty, and a
+	// call to wake is due for each.
+	resting map[time.Duration]*list.List
 }
 
 // NewShares returns a Shares without additions.
-func NewShares(cfg Config) *Shares { return &Shares{cfg: cfg} }
+func NewShares(cfg Config) *Shares {
+	return &Shares{cfg: cfg, resting: make(map[time.Duration]*list.List)}
+}
 
 // Key returns the key under which this run publishes the count with the given name.
 func (all *Shares) Key(name string) string { return name + all.cfg.Suffix }

@@ -28,6 +28,44 @@ func TestIdleShareIsRetired(t *testing.T) {
 	})
 }
 
+// Shares with different pauses do not delay each other, and only a write that has been stored earns a long pause.
+func TestLongPause(t *testing.T) {
+	withNode(t, func(t *testing.T, n *fakeNode) {
+		const ms = time.Millisecond
+		n.shares.cfg.Pause = 5 * time.Second
+		addBoth := func() {
+			n.add("a", 1)
+			n.addWithTTL("b", 1, 4400*ms)
+		}
+		addBoth()
+		n.drain()
+		n.wantWritten("a@1=1", "b@1=1")
+
+		addBoth()
+		n.run(990 * ms)
+		n.wantWritten()
+		n.run(10 * ms)
+		n.wantWritten("b@1=2")
+		n.run(3990 * ms)
+		n.wantWritten()
+
+		n.refuseSubmits(errLimit)
+		n.run(10 * ms)
+		n.refuseSubmits(nil)
+		n.coreErr = errLimit
+		n.run(Interval)
+		n.coreErr = nil
+		n.wantWritten()
+		n.run(Interval)
+		n.wantWritten("a@1=2")
+
+		n.run(5 * time.Second)
+		if len(n.shares.resting) != 0 || n.shares.find("a@1") != nil {
+			t.Error("idle shares are still kept after their pauses")
+		}
+	})
+}
+
 func TestCountSaturates(t *testing.T) {
 	withNode(t, func(t *testing.T, n *fakeNode) {
 		n.add("a", math.MaxUint64-1)

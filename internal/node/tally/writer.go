@@ -61,6 +61,10 @@ func (w *Writer) Apply(s *Share, c *core.Command, step func(core.Now) error) err
 	if !isWritten && s.deletion == 0 {
 		s.pending = addCounts(s.pending, taken)
 	}
+	s.pause = Interval
+	if isWritten {
+		s.pause = w.cfg.Shares.Load().pauseAfter(ttl)
+	}
 	if taken != 0 {
 		w.cfg.Shares.Load().setErr(s, refusal)
 	}
