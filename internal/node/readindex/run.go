@@ -5,6 +5,9 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync/atomic"
+
+	"github.com/grapevine-go/grapevine/internal/core"
 )
 
 // A run is a non-empty, immutable sequence of consecutive keys. Consecutive keys tend to begin alike, so a run stores
@@ -15,6 +18,10 @@ type run struct {
 	tails  string   // the remainder of each key, concatenated
 	ends   []uint32 // for each key, the offset in tails at which its remainder ends
 	heads  []uint32 // for each key, four bytes of its remainder; a search of these touches far less memory than one of tails
+
+	// places is nil, or says where a reader has last found each key. It is the only part of a run that changes. Its elements are
+	// accessed atomically too.
+	places atomic.Pointer[[]place]
 }
 
 // head returns the first eight bytes of s, padded with zeros. If the heads of two strings differ, the strings sort like them.
@@ -36,8 +43,9 @@ func newRuns(keys []string) (runs []*run) {
 	}
 	var tails []byte
 	for part := range slices.Chunk(keys, size) {
-		numbers := make([]uint32, 2*len(part))
-		r := &run{first: strings.Clone(part[0]), ends: numbers[:len(part)], heads: numbers[len(part):]}
+		n := len(part)
+		numbers := make([]uint32, 2*n)
+		r := &run{first: strings.Clone(part[0]), ends: numbers[:n], heads: numbers[n:]}
 		for last := part[len(part)-1]; r.common < len(r.first) && r.first[r.common] == last[r.common]; {
 			r.common++
 		}
@@ -63,6 +71,11 @@ func (r *run) edited(changes []string, isPresent func(key string) bool) *run {
 	}
 	numbers := make([]uint32, 2*size)
 	e := &run{first: r.first, common: r.common, ends: numbers[:0:size], heads: numbers[size:size]}
+	var oldPlaces, places []place
+	if p := r.places.Load(); p != nil {
+		oldPlaces, places = *p, make([]place, size)
+		e.places.Store(new(places))
+	}
 	length := len(r.tails)
 	for _, key := range changes {
 		length += len(key) - r.common
@@ -74,6 +87,9 @@ func (r *run) edited(changes []string, isPresent func(key string) bool) *run {
 	copyUntil := func(j int) {
 		if j == next {
 			return
+		}
+		for i := next; i < j && places != nil; i++ {
+			places[len(e.ends)+i-next] = atomic.LoadUint64(&oldPlaces[i])
 		}
 		start := r.ends[next] - uint32(len(r.tail(next)))
 		for _, end := range r.ends[next:j] {
@@ -141,6 +157,46 @@ func (r *run) search(key string) int {
 	}
 	h := uint32(head(tail) >> 32)
 	return sort.Search(len(r.heads), func(i int) bool { return r.heads[i] > h || r.heads[i] == h && r.tail(i) >= tail })
+}
+
+// selected returns the range of the indexes of the keys that q selects, whatever its limit is.
+func (r *run) selected(q query) (from, to int) {
+	from, to = r.search(q.begin), len(r.ends)
+	if from == to || r.hasPrefix(to-1, q.prefix) {
+		return from, to
+	}
+	to = from
+	for r.hasPrefix(to, q.prefix) {
+		to++
+	}
+	return from, to
+}
+
+// recordsOf returns the records of x for the keys of runs that q selects, whatever its limit is. The runs must be in order.
+func recordsOf(x *Index, runs []*run, q query) []*core.Record {
+	size := 0
+	for _, r := range runs {
+		from, to := r.selected(q)
+		size += to - from
+	}
+	if size == 0 {
+		return nil
+	}
+
+	recs := make([]*core.Record, 0, size)
+	for _, r := range runs {
+		from, to := r.selected(q)
+		if from < to && minPlaced <= size && size <= maxPlaced {
+			recs = r.appendPlaced(recs, x, from, to)
+			continue
+		}
+		for i := from; i < to; i++ {
+			if rec := x.Get(r.key(i)); rec != nil {
+				recs = append(recs, rec)
+			}
+		}
+	}
+	return recs
 }
 
 // appendKeys appends to dst the keys of runs that q selects. The runs must be in order, and dst gains at most q.limit keys.

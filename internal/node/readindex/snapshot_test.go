@@ -56,6 +56,36 @@ func TestMatchAtReturnsMarkedState(t *testing.T) {
 	}
 }
 
+// A reader that was delayed may use a run and its places long after the index has changed.
+func TestPlacesNeverFindAnotherKey(t *testing.T) {
+	rng := rand.New(rand.NewPCG(3, 4))
+	x := filled(runSize, "k:")
+	var keys []string
+	for _, rec := range x.records("k:", "k:") {
+		keys = append(keys, rec.Key())
+	}
+	runs := newRuns(keys)
+	for step := range 2000 {
+		for range 4 {
+			key := fmt.Sprint("k:", rng.IntN(4*runSize))
+			if rng.IntN(2) == 0 {
+				x.Remove(key)
+			} else {
+				x.Set(liveRecord(key))
+			}
+		}
+		var want []*core.Record
+		for _, key := range keys {
+			if rec := x.Get(key); rec != nil {
+				want = append(want, rec)
+			}
+		}
+		if got := recordsOf(x, runs, query{"k:", "k:", unlimited}); !slices.Equal(got, want) {
+			t.Fatalf("step %d: the places give %d records, which are not the %d of their keys", step, len(got), len(want))
+		}
+	}
+}
+
 // The writer has stored a new key in the table, but has not added it to the sorted keys yet.
 func TestKeyIsListedAsSoonAsGetFindsIt(t *testing.T) {
 	x := new(Index)

@@ -64,7 +64,12 @@ func (s *span) read(x *Index, prefix, after string, limit int) []string {
 
 	// Get finds a new key before the span has it. A caller that has just found the key must find it here too.
 	changing := x.changing.Load()
-	keys := s.readNoted(x, q)
+	var keys []string
+	if s.update(x, q) {
+		keys = s.search(nil, q)
+	} else {
+		keys = s.searchEverywhere(x, q)
+	}
 	if changing == nil || !q.selects(changing.Key()) {
 		return keys
 	}
@@ -74,8 +79,33 @@ func (s *span) read(x *Index, prefix, after string, limit int) []string {
 	return keys[:min(len(keys), limit)]
 }
 
-// readNoted is like read, but may omit a key that has not been passed to order.note yet.
-func (s *span) readNoted(x *Index, q query) []string {
+// records is like read, but returns the records of all keys that begin with prefix.
+func (s *span) records(x *Index, prefix string) (recs []*core.Record) {
+	q := query{prefix, prefix, unlimited}
+
+	changing := x.changing.Load() // see read
+	if s.update(x, q) {
+		recs = recordsOf(x, s.appendRuns(make([]*run, 0, usualRuns), q), q)
+	} else {
+		for _, key := range s.searchEverywhere(x, q) {
+			if rec := x.Get(key); rec != nil {
+				recs = append(recs, rec)
+			}
+		}
+	}
+	if changing == nil || !q.selects(changing.Key()) {
+		return recs
+	}
+	i, ok := slices.BinarySearchFunc(recs, changing.Key(), func(rec *core.Record, key string) int { return strings.Compare(rec.Key(), key) })
+	if rec := x.Get(changing.Key()); !ok && rec != nil {
+		recs = slices.Insert(recs, i, rec)
+	}
+	return recs
+}
+
+// update does the share of the sorting that falls to a reader of q. It reports whether the runs now hold all keys that have been
+// passed to order.note.
+func (s *span) update(x *Index, q query) (isCurrent bool) {
 	if !s.isCurrent.Load() {
 		share := readerShare
 		if q.prefix == s.prefix && q.limit == unlimited { // this reader would have to sort all keys anyway
@@ -83,9 +113,11 @@ func (s *span) readNoted(x *Index, q query) []string {
 		}
 		s.advance(x, share)
 	}
-	if s.isCurrent.Load() {
-		return s.search(nil, q)
-	}
+	return s.isCurrent.Load()
+}
+
+// searchEverywhere returns the keys that q selects, in order, from a span that is not current.
+func (s *span) searchEverywhere(x *Index, q query) []string {
 	keys := s.search(s.searchUnmerged(x, q), q)
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
@@ -94,16 +126,23 @@ func (s *span) readNoted(x *Index, q query) []string {
 
 // search appends to dst the keys of the runs that q selects.
 func (s *span) search(dst []string, q query) []string {
-	runs := make([]*run, 0, 2)
+	return appendKeys(dst, s.appendRuns(make([]*run, 0, usualRuns), q), q)
+}
+
+// usualRuns is the number of runs that a reader lists on its stack. They hold about 3,000 keys.
+const usualRuns = 32
+
+// appendRuns appends to dst the runs that may have keys that q selects.
+func (s *span) appendRuns(dst []*run, q query) []*run {
 	s.mu.RLock()
+	defer s.mu.RUnlock()
 	for i, r := range s.runs[s.runOf(q.begin):] {
 		if i > q.limit || i > 0 && !strings.HasPrefix(r.first, q.prefix) {
 			break
 		}
-		runs = append(runs, r)
+		dst = append(dst, r)
 	}
-	s.mu.RUnlock()
-	return appendKeys(dst, runs, q)
+	return dst
 }
 
 // searchUnmerged returns, in any order, at least the keys that q selects among those that are not in the runs yet.

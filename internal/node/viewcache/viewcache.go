@@ -10,6 +10,9 @@
 //
 // The cache is a hash table with linear probing, in which a slot is never freed. A sync.Map would take 100 bytes more for
 // each key, and would make the garbage collector follow several times as many pointers.
+//
+// A scan reads nearly the same records in the same order as the previous one. It therefore has a [Hint] for each position, and
+// searches the table only for the records that have changed or moved.
 package viewcache
 
 import (
@@ -25,6 +28,31 @@ import (
 type Cache[T any] struct {
 	table        atomic.Pointer[table[T]] // nil until a value is added
 	isRebuilding atomic.Bool              // whether a goroutine is replacing the table
+
+	// hints is nil until the first scan. It is dropped with each table, so that it keeps no value that the table has given up.
+	hints atomic.Pointer[[]Hint[T]]
+}
+
+// A Hint remembers the value that was last read at one position of a scan. It is safe for concurrent use.
+type Hint[T any] struct{ item atomic.Pointer[item[T]] }
+
+// Hints returns at least n hints, for the positions of a scan. Concurrent scans may share them.
+func (c *Cache[T]) Hints(n int) []Hint[T] {
+	if hints := c.hints.Load(); hints != nil && n <= len(*hints) && n >= len(*hints)/2 {
+		return *hints
+	}
+	hints := make([]Hint[T], n+n/8)
+	c.hints.Store(&hints)
+	return hints
+}
+
+// Value returns the decoded value of rec, if that is the value that h remembers. Otherwise it returns nil. The caller must
+// not modify the value.
+func (h *Hint[T]) Value(rec *core.Record) *T {
+	if x := h.item.Load(); x != nil && x.rec == rec && x.ok {
+		return &x.value
+	}
+	return nil
 }
 
 // An item is the result of decoding one record. It is immutable once it is in a table.
@@ -36,18 +64,28 @@ type item[T any] struct {
 }
 
 // Value returns the results of decode, which must decode the value of rec. It does not call decode if it has the results
-// for the same key and bytes. current holds the records whose values are worth keeping.
+// for the same key and bytes. current holds the records whose values are worth keeping. Unless hint is nil, it
+// remembers the results.
 //
 // Concurrent callers may each decode the same record. A value that is added while another caller rebuilds the table may be
 // lost, and is then decoded again.
-func (c *Cache[T]) Value(rec *core.Record, current *readindex.Index, decode func() (T, bool)) (value T, ok bool) {
+func (c *Cache[T]) Value(rec *core.Record, hint *Hint[T], current *readindex.Index, decode func() (T, bool)) (value T, ok bool) {
+	x := c.itemOf(rec, current, decode)
+	if hint != nil {
+		hint.item.Store(x)
+	}
+	return x.value, x.ok
+}
+
+// itemOf returns the item of rec, which it adds if necessary.
+func (c *Cache[T]) itemOf(rec *core.Record, current *readindex.Index, decode func() (T, bool)) *item[T] {
 	hash := uint32(wire.HashKey(rec.Key()))
 	var old *item[T]
 	if t := c.table.Load(); t != nil {
 		_, old = t.find(hash, rec.Key())
 	}
 	if old != nil && old.rec == rec {
-		return old.value, old.ok
+		return old
 	}
 
 	next := &item[T]{rec: rec, hash: hash}
@@ -57,7 +95,7 @@ func (c *Cache[T]) Value(rec *core.Record, current *readindex.Index, decode func
 		next.value, next.ok = decode()
 	}
 	c.put(next, current)
-	return next.value, next.ok
+	return next
 }
 
 // put adds x, and rebuilds the table if it is full. It discards x if another goroutine is already doing that.
@@ -72,6 +110,7 @@ func (c *Cache[T]) put(x *item[T], current *readindex.Index) {
 		return // another goroutine has rebuilt the table since the first attempt
 	}
 	c.table.Store(newTable(append(t.currentItems(current), x)))
+	c.hints.Store(nil)
 }
 
 // A table is a hash table of a fixed size. A slot that holds an item only ever holds items of the same key.

@@ -22,7 +22,7 @@ func read(t *testing.T, c *Cache[string], rec *core.Record, current *readindex.I
 	t.Helper()
 	want := rec.Value()
 	wantOK := want != rec.Key()+"/0"
-	got, ok := c.Value(rec, current, func() (string, bool) {
+	got, ok := c.Value(rec, nil, current, func() (string, bool) {
 		isDecoded = true
 		return want, wantOK
 	})
@@ -98,6 +98,37 @@ func TestChurnDoesNotGrowCache(t *testing.T) {
 	}
 }
 
+// TestHintAnswersOnlyForItsRecord also checks that the hints do not keep the values that the table has dropped.
+func TestHintAnswersOnlyForItsRecord(t *testing.T) {
+	var cache Cache[string]
+	current := new(readindex.Index)
+	rec := record(0, 1)
+	read(t, &cache, rec, current)
+
+	hint := &cache.Hints(1)[0]
+	cache.Value(rec, hint, current, nil)
+	if got := cache.Hints(1)[0].Value(rec); got == nil || *got != rec.Value() {
+		t.Errorf("the next scan does not find the value %q in its hint", rec.Value())
+	}
+	bad := record(0, 0)
+	for _, other := range []*core.Record{bad, record(1, 1)} {
+		if got := hint.Value(other); got != nil {
+			t.Errorf("the hint answers %q for another record", *got)
+		}
+	}
+	cache.Value(bad, hint, current, func() (string, bool) { return "", false })
+	if hint.Value(bad) != nil {
+		t.Error("the hint has a value for a record that cannot be decoded")
+	}
+
+	for key := range 2 * minRoom {
+		read(t, &cache, record(key, 1), current)
+	}
+	if cache.Hints(1)[0].item.Load() != nil {
+		t.Error("a hint keeps a value after the table has been rebuilt")
+	}
+}
+
 // TestConcurrentReaders reads the same keys from several goroutines while their records change and the table grows.
 // Some readers bring records that are already out of date.
 func TestConcurrentReaders(t *testing.T) {
@@ -164,7 +195,7 @@ func TestKeysWithSameHash(t *testing.T) {
 	}
 	decodes := 0
 	for _, key := range append(keys, keys...) {
-		got, _ := cache.Value(current.Get(key), current, func() (string, bool) {
+		got, _ := cache.Value(current.Get(key), nil, current, func() (string, bool) {
 			decodes++
 			return key, true
 		})
