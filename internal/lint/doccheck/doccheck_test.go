@@ -102,7 +102,7 @@ func TestGuide(t *testing.T) {
 	}
 	sources = slices.DeleteFunc(sources, func(name string) bool { return !strings.HasPrefix(path.Base(name), "example_") })
 	sources = append(sources, "examples/service/main.go", "examples/service/presence.go", "examples/service/blocklist.go",
-		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go")
+		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go", "examples/service/sessions.go")
 	topics := []string{"docs/entries.md", "docs/durability.md", "docs/limits.md", "docs/lifecycle.md", "docs/failures.md", "docs/patterns.md",
 		"docs/cluster.md", "docs/brokers.md", "docs/calls.md", "docs/events.md", "docs/presence.md", "docs/ratelimit.md",
 		"docs/from-memberlist.md", "docs/from-others.md", "docs/operations.md", "docs/logs.md", "docs/recovery.md"}
