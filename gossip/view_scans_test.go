@@ -70,7 +70,10 @@ func TestViewAllAllocations(t *testing.T) {
 			{"no change", func(int) {}, 1},
 			{"a change of another family", func(i int) { nodetest.Must(t, g.Put(t.Context(), fmt.Sprint("other:", i), nil, nil)) }, 1},
 			{"two new values", func(i int) { put(i, 1); put(100+i, 1) }, 1 + 2*perValue},
-			{"a replaced key", func(i int) { nodetest.MustDelete(t, g, fmt.Sprint("n:", 50+i)); put(entries+i, 1) }, 1 + perValue + 2*perKey},
+			{"a replaced key", func(i int) {
+				nodetest.MustDelete(t, g, fmt.Sprint("n:", 50+i))
+				put(entries+i, 1)
+			}, 1 + perValue + 2*perKey},
 		} {
 			var allocs []uint64
 			for i := range rounds {

@@ -42,7 +42,8 @@ func TestIntervalTradesFreshnessForWrites(t *testing.T) {
 					got := c.App(1).hits.Value()
 					seen[got] = true
 					if own, most := hits.Value(), uint64(tt.want/tick)+1; own != added || added-got > most {
-						s.Fatalf("after %d additions, the writer has %d and its peer %d, want all and at most %d fewer", added, own, got, most)
+						s.Fatalf("after %d additions, the writer has %d and its peer %d, want all and at most %d fewer",
+							added, own, got, most)
 					}
 				}
 				if want := int(length / tt.want); len(seen) < want-1 || len(seen) > want+1 {
