@@ -6,6 +6,7 @@ import (
 	"maps"
 	"reflect"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -60,7 +61,8 @@ func TestImportReportsEveryEntry(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("Import = %+v, want %+v", got, want)
 		}
-		if bulk, ok := errors.AsType[*gossip.BulkError](err); !ok || !errors.Is(err, gossip.ErrBadKey) || bulk.Total != 7 || bulk.Count != 1 ||
+		var bulk *gossip.BulkError
+		if !errors.As(err, &bulk) || !errors.Is(err, gossip.ErrBadKey) || bulk.Total != 7 || bulk.Count != 1 ||
 			bulk.Refused[0].Key != "\xff" {
 			t.Errorf("error = %#v, want a BulkError for the invalid key", err)
 		}
@@ -74,7 +76,8 @@ func TestBulkErrorIsBounded(t *testing.T) {
 				yield(fmt.Sprint(i), gossip.Info{TTL: -1})
 			}
 		})
-		if bulk, ok := errors.AsType[*gossip.BulkError](err); !ok || bulk.Count != 1500 || len(bulk.Refused) != 1000 || bulk.Refused[999].Key != "999" {
+		var bulk *gossip.BulkError
+		if !errors.As(err, &bulk) || bulk.Count != 1500 || len(bulk.Refused) != 1000 || bulk.Refused[999].Key != "999" {
 			t.Errorf("AddInfos = %v, want 1,500 refusals, with the first 1,000 listed", err)
 		}
 	})
@@ -87,5 +90,30 @@ func TestVersionedPutIsReadableImmediately(t *testing.T) {
 			t.Fatal(err)
 		}
 		wantInfo(t, g, "k", "v")
+	})
+}
+
+// Other calls wait behind the writes that a bulk operation has queued. A node that is not running takes none of them.
+func TestAddInfosQueuesFewWrites(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		const count = 3000
+		g, taken := nodetest.New(t, config(net, 1)), 0
+		done := make(chan error)
+		go func() {
+			done <- g.AddInfos(t.Context(), func(yield func(string, gossip.Info) bool) {
+				for taken < count && yield(fmt.Sprint("key:", taken), gossip.Info{}) {
+					taken++
+				}
+			})
+		}()
+		synctest.Wait()
+		if taken > 1000 {
+			t.Errorf("AddInfos has queued %d writes, want at most 1,000", taken)
+		}
+		defer g.Start(t.Context())()
+		nodetest.Must(t, <-done)
+		if got := len(maps.Collect(g.Infos("key:"))); got != count {
+			t.Errorf("the node has %d entries, want %d", got, count)
+		}
 	})
 }
