@@ -43,6 +43,9 @@ type queue struct {
 // add appends c. The list keeps overwritten values in memory, outside Limits.Bytes, so add drops those from time to time. The threshold
 // grows with the list, which keeps the cost of the scan proportional to the bytes written.
 func (q *queue) add(c change) {
+	if n := len(q.changes); n == cap(q.changes) { // append would grow a large slice by only a quarter
+		q.changes = slices.Grow(q.changes, n)
+	}
 	q.changes = append(q.changes, c)
 	if c.State != wire.Live {
 		q.dead++
@@ -69,8 +72,10 @@ func (q *queue) noteStored(recs map[string]*core.Record) {
 // hasManyDead reports whether a coalesce before the write is worthwhile, because it may keep many collected tombstones out of the Store.
 func (q *queue) hasManyDead() bool { return q.dead > manyDead && !q.mayBeStored }
 
-// isLong reports whether coalesce is due.
-func (q *queue) isLong() bool { return len(q.changes) > max(q.limit, maxChanges) }
+// isLong reports whether coalesce is due. It would find nothing to drop if the changes only add keys, as those of a join do.
+func (q *queue) isLong() bool {
+	return len(q.changes) > max(q.limit, maxChanges) && (q.supersededBytes > 0 || q.dead > 0)
+}
 
 // coalesce drops superseded changes, and the tombstones and expired records for whose keys isCollected returns true.
 //
