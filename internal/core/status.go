@@ -99,6 +99,15 @@ func (c *Core) IsStranded() bool {
 // lost peer; see Core.IsInterrupted.
 func (c *Core) Alone() bool { return c.catchUp.isAlone() }
 
+// Republishing returns the number of entries from disk that the node has yet to republish or skip. It returns 0 while the node is
+// still waiting to begin.
+func (c *Core) Republishing() int {
+	if c.restorer.phase != restoreWrites {
+		return 0
+	}
+	return len(c.restorer.records)
+}
+
 // Restored reports whether every entry loaded from disk has been republished or superseded. It is also true for a
 // node that cannot write, because it has no ID or has left, unless it has left before it had read a shared store.
 func (c *Core) Restored() bool {

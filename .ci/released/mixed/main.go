@@ -86,6 +86,7 @@ func run(releasedDir, currentDir string, opts *options) error {
 
 		"store":                              with("node", (*cluster).reopen),
 		"store with a narrow list":           with("node", (*cluster).widen),
+		"restart of all":                     with("node", (*cluster).restartAll),
 		"idle":                               with("node", (*cluster).idle),
 		"bulk":                               with("node", (*cluster).bulk),
 		"query":                              with("node", (*cluster).query),
