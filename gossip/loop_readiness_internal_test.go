@@ -36,7 +36,8 @@ func TestObstacle(t *testing.T) {
 		{"data is arriving", func(r *readiness) {
 			*r = readiness{isStarted: true, hasLink: true, lacksSeeds: true, hasPartialSeeds: true}
 		}, catchingUp},
-		{"republishing from disk", func(r *readiness) { r.isCaughtUp = false }, catchingUp},
+		{"republishing from disk", func(r *readiness) { r.isCaughtUp, r.isRepublishing = false, true }, republishing},
+		{"republishing alone", func(r *readiness) { r.isCaughtUp, r.isRepublishing, r.hasLink = false, true, false }, republishing},
 		{"new cluster is settling", func(r *readiness) { r.isConfirmed = false }, catchingUp},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -76,7 +76,7 @@ func (g *Gossip) shares() *tally.Shares {
 			Post:    g.inbox.call,
 			Report:  g.report,
 			Submit: func(s *tally.Share, c core.Command, isQuiet bool) error {
-				return g.submit(&command{Command: c, share: s, isQuiet: isQuiet})
+				return g.submit(&command{Command: c, writeArgs: writeArgs{share: s, isQuiet: isQuiet}})
 			},
 			ErrStopped: ErrStopped,
 			ErrLimit:   ErrLimit,
@@ -88,7 +88,8 @@ func (g *Gossip) shares() *tally.Shares {
 
 // rateLimit implements tally.Config.RateLimit.
 func rateLimit(err error) (wait time.Duration, cause error) {
-	if limit, ok := errors.AsType[*LimitError](err); ok && limit.Limit == LimitWriteRate {
+	var limit *LimitError
+	if errors.As(err, &limit) && limit.Limit == LimitWriteRate {
 		return limit.RetryAfter, limit
 	}
 	return 0, nil

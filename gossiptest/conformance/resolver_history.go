@@ -211,7 +211,7 @@ func (tr *resolverTrial) recoverWrapper(ctx context.Context) {
 		}
 	}
 
-	source := &probeWatcher{addrs: addrs}
+	source := &probeWatcher{probeResolver: probeResolver{addrs: addrs}}
 	wrap(source)
 	if w := tr.watch(ctx); !w.running() && source.calls.Load() == 1 {
 		tr.cite(reportRule)

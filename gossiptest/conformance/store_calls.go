@@ -49,7 +49,7 @@ func tryAtomic(ctx context.Context, tr *storeTrial) {
 		return nil
 	}
 	err := concurrently(write, write, read, read)
-	if _, ok := errors.AsType[failedCallError](err); ok {
+	if errors.As(err, new(failedCallError)) {
 		tr.cite(concurrentRule)
 	}
 	tr.must(err)

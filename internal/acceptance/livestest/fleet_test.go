@@ -67,18 +67,22 @@ func liveWith(t *testing.T, size int, kind seeding, name string, body func(f *fl
 			if shortrun.IsFull() {
 				s.SkipCheck() // the sample shows that lives are reproducible, so they need not all run twice
 			}
-			f := &fleet{site: newSite(s), kind: kind, pods: make([]*pod, size), addresses: 70}
-			f.addService("gossip.test", kind == readyDNS)
-			f.SetDNS("hosts.test", ip(1), ip(2), ip(3))
-			if kind == broker {
-				f.broker = gossiptest.NewBroker(s)
-			}
-			for i := range size {
-				f.specs = append(f.specs, f.newSpec(i, fmt.Sprint("web-", i)))
-			}
-			body(f)
+			body(newFleet(s, size, kind))
 		})
 	})
+}
+
+func newFleet(s *gossiptest.Sim, size int, kind seeding) *fleet {
+	f := &fleet{site: newSite(s), kind: kind, pods: make([]*pod, size), addresses: 70}
+	f.addService("gossip.test", kind == readyDNS)
+	f.SetDNS("hosts.test", ip(1), ip(2), ip(3))
+	if kind == broker {
+		f.broker = gossiptest.NewBroker(s)
+	}
+	for i := range size {
+		f.specs = append(f.specs, f.newSpec(i, fmt.Sprint("web-", i)))
+	}
+	return f
 }
 
 // newSpec returns the spec of a node with an empty disk.

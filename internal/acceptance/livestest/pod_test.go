@@ -5,7 +5,9 @@ package livestest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"maps"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -273,4 +275,31 @@ func (p *pod) put(key, value string, opts *gossip.WriteOptions) {
 func (p *pod) get(key string) string {
 	value, _ := p.GetInfo(key)
 	return string(value)
+}
+
+// fill writes count entries whose keys begin with prefix, and waits until the node has stored them.
+func (p *pod) fill(prefix string, count int, value string) {
+	p.site.Helper()
+	for i := range count {
+		p.site.must(p.AddInfo(fmt.Sprint(prefix, i), []byte(value), 0))
+	}
+	p.site.must(p.WaitStored(p.site.Context()))
+}
+
+// wantCount fails the test unless the node has so many entries whose keys begin with prefix.
+func (p *pod) wantCount(prefix string, want int) {
+	p.site.Helper()
+	if got := len(maps.Collect(p.Infos(prefix))); got != want {
+		p.site.Errorf("%s has %d entries under %q, want %d", p.name, got, prefix, want)
+	}
+}
+
+// awaitLink returns within a millisecond of the node's first link.
+func (p *pod) awaitLink() {
+	p.site.Helper()
+	for end := p.site.Now() + time.Minute; p.Node == nil || len(p.Outgoing())+len(p.Incoming()) == 0; p.site.RunFor(time.Millisecond) {
+		if p.site.Now() > end {
+			p.site.Fatalf("%s has no link after a minute", p.name)
+		}
+	}
 }

@@ -2,7 +2,6 @@ package simnet
 
 import (
 	"math/bits"
-	"slices"
 	"time"
 )
 
@@ -49,9 +48,9 @@ type ref struct {
 }
 
 func (h *host) ref(id ID) (ref, bool) {
-	for _, r := range slices.Backward(h.refs) {
-		if r.id == id {
-			return r, true
+	for i := len(h.refs) - 1; i >= 0; i-- {
+		if h.refs[i].id == id {
+			return h.refs[i], true
 		}
 	}
 	return ref{}, false

@@ -85,9 +85,9 @@ func (c *client) watchRooms(cmd *cobra.Command, query url.Values, reconnect bool
 			err = decodeAll(resp, f.apply)
 		}
 
-		refusal, isRefused := errors.AsType[responseError](err)
+		var refusal responseError
 		isTemporary := err == nil || errors.Is(err, errStopped) || errors.Is(err, errNoResponse) ||
-			isRefused && refusal.status == http.StatusServiceUnavailable
+			errors.As(err, &refusal) && refusal.status == http.StatusServiceUnavailable
 		if ctx.Err() != nil || !reconnect || !wasConnected || !isTemporary {
 			return endOfStream(cmd, err)
 		}
