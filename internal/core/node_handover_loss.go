@@ -110,8 +110,7 @@ func (d *departure) firstFailure() int64 {
 	return at
 }
 
-// answersFor reports whether the node answers for rec: a write of its own, or one of a writer that is gone or going. A writer that
-// is merely out of reach still holds its writes, and answers for them when it stops.
+// answersFor reports whether the node answers for rec, because it has no evidence that a node which stays holds that write.
 func (d *departure) answersFor(h *handover, rec *Record) bool {
 	isShared := h.sharedAt != 0 && rec.Taken < h.sharedAt
 	return !isShared && !d.isHeldByWriter(h, rec)
@@ -144,15 +143,12 @@ func (d *departure) lastShared() (at int64) {
 	return at
 }
 
-// isHeldByWriter reports whether another process has written rec, and nothing shows that it has stopped or is about to.
+// isHeldByWriter reports whether the process that has written rec has responded during the handover, and is not about to stop. That
+// it is still a member would not suffice: a writer that is out of reach looks like one that has lost power.
 func (d *departure) isHeldByWriter(h *handover, rec *Record) bool {
+	if inc, ok := h.responders[rec.Node]; !ok || inc != rec.Incarnation || h.outcomes[rec.Node] == memberStops {
+		return false
+	}
 	writer := d.suspicions.descriptorRecord(rec.Node)
-	if rec.Node == d.node || writer == nil || d.store.LatestIncarnation(rec.Node) != rec.Incarnation {
-		return false
-	}
-	m, _ := d.overlay.Member(rec.Node)
-	if h.outcomes[rec.Node] == memberStops || h.absentees[m.Addr].isEmpty || descriptorOf(writer).GetDraining() {
-		return false
-	}
-	return !d.suspicions.hasFailed(writer) || d.overlay.MayBePartitioned() // a node that is cut off takes all members for failed
+	return writer != nil && !descriptorOf(writer).GetDraining()
 }

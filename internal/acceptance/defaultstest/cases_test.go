@@ -64,6 +64,34 @@ func TestMemberThatFailsDuringTheHandoverIsReported(t *testing.T) {
 	}
 }
 
+// A writer that is silent may have crashed, so the node that has its write cannot count on it.
+func TestWriteOfASilentWriterIsReported(t *testing.T) {
+	for _, delay := range []time.Duration{100 * time.Millisecond, 30 * time.Second} {
+		inWorld(t, fmt.Sprint("the writer has had no power for ", delay), func(w *world) {
+			w.run("a")
+			holder := w.run("b", "a")
+			writer := w.run("c", "b")
+			w.cut(time.Minute, "a")
+			w.write(writer, false)
+			w.RunFor(time.Second)
+			w.stop(writer, byPowerLoss)
+			w.RunFor(delay)
+			w.stop(holder, byClose)
+		})
+	}
+	inWorld(t, "the writer has restarted behind a partition", func(w *world) {
+		writer := w.run("a")
+		holder := w.run("b", "a")
+		w.write(writer, false)
+		w.RunFor(time.Minute)
+		w.cut(time.Minute, "a")
+		w.stop(writer, byKill)
+		w.run("a")
+		w.RunFor(time.Second)
+		w.stop(holder, byClose)
+	})
+}
+
 // The restarted first node hears of c only from b, and so never learns that c has left too.
 func TestLastNodeIsQuietIfItHasMissedADeparture(t *testing.T) {
 	inWorld(t, "on loopback", func(w *world) {

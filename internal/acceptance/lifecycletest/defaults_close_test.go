@@ -7,6 +7,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,8 +16,10 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
+	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -135,16 +139,6 @@ func TestLastNodeOfAPartitionReportsItsWrites(t *testing.T) {
 }
 
 func TestCloseIsQuietIfNothingIsLost(t *testing.T) {
-	cutOff := func(after time.Duration, cfg grapevine.Config, use func(*site, *grapevine.Node)) func(*site) []*grapevine.Node {
-		return func(s *site) []*grapevine.Node {
-			s.put(s.plain("a"), "of:a")
-			b := s.start("b", cfg, "a")
-			s.isolate("b")
-			use(s, b)
-			s.RunFor(after)
-			return []*grapevine.Node{b}
-		}
-	}
 	alone := func(seeds ...string) func(*site) []*grapevine.Node {
 		return func(s *site) []*grapevine.Node {
 			a := s.plain("a", seeds...)
@@ -152,15 +146,31 @@ func TestCloseIsQuietIfNothingIsLost(t *testing.T) {
 			return []*grapevine.Node{a}
 		}
 	}
-	idle := func(*site, *grapevine.Node) {}
 	for name, setUp := range map[string]func(*site) []*grapevine.Node{
-		"alone":                   alone(),
-		"alone with seeds":        alone("a", "b", "c"),
-		"wrote nothing":           cutOff(0, grapevine.Config{}, idle),
-		"wrote nothing, long ago": cutOff(2*time.Minute, grapevine.Config{}, idle),
-		"wrote an ephemeral entry": cutOff(0, grapevine.Config{}, func(s *site, n *grapevine.Node) {
-			s.must(n.Put(s.Context(), "load:b", nil, &gossip.WriteOptions{Ephemeral: true}))
-		}),
+		"alone":            alone(),
+		"alone with seeds": alone("a", "b", "c"),
+		"cut off with an ephemeral entry": func(s *site) []*grapevine.Node {
+			s.plain("a")
+			b := s.plain("b", "a")
+			s.isolate("b")
+			s.must(b.Put(s.Context(), "load:b", nil, &gossip.WriteOptions{Ephemeral: true}))
+			return []*grapevine.Node{b}
+		},
+		"the writer responds, but cannot be the successor": func(s *site) []*grapevine.Node {
+			var isFull atomic.Bool
+			disk := new(storage.Memory)
+			a := s.start("a", grapevine.Config{Store: &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+				if isFull.Load() {
+					return syscall.ENOSPC
+				}
+				return disk.Put(ctx, key, value)
+			}}})
+			b := s.plain("b", "a")
+			isFull.Store(true)
+			s.put(a, "of:a")
+			s.RunFor(time.Minute)
+			return []*grapevine.Node{b}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onSite(t, func(s *site) { s.must(setUp(s)[0].Close()) })
