@@ -218,9 +218,9 @@ func (c *cluster) put(i int, value []byte) {
 	}
 }
 
-// trouble returns an error unless all nodes agree and the queue is short.
-func (c *cluster) trouble() error {
-	if _, delay := c.net.load(); delay >= 500*time.Millisecond {
+// trouble returns an error unless all nodes agree and the queue is shorter than maxDelay.
+func (c *cluster) trouble(maxDelay time.Duration) error {
+	if _, delay := c.net.load(); delay >= maxDelay {
 		return fmt.Errorf("the queue is %v long", delay.Round(time.Millisecond))
 	}
 	return c.disagreement()
@@ -240,6 +240,18 @@ func (c *cluster) disagreement() error {
 	return nil
 }
 
+// shortQueue is the delay of the queue below which a cluster counts as recovered.
+const shortQueue = 500 * time.Millisecond
+
+// A node that has been suspected confirms its return after 30 ping intervals, and that change to the list of absences crosses every
+// link (rule G15). After an outage, all nodes do so within about ten seconds, which keeps a narrow broker busy. Together with other
+// traffic, that can make the queue a second long. It must stay below the two ping intervals by which a heartbeat may be late.
+const (
+	returnsAfter = 30 * time.Second // since the end of the fault for the first return, and since the recovery for the last
+	returnsGrace = 15 * time.Second // for the last return to be stored and to spread
+	returnsQueue = 2 * time.Second
+)
+
 // recovery makes five nodes write, and returns the time after which there was no trouble for a minute. It returns an error if
 // there was trouble after the limit, or if the traffic then remains high.
 func (c *cluster) recovery(limit time.Duration) (took time.Duration, err error) {
@@ -247,19 +259,12 @@ func (c *cluster) recovery(limit time.Duration) (took time.Duration, err error) 
 		c.put(i, nil)
 	}
 	const step = 500 * time.Millisecond
-	mayBurst := true
 	for now := time.Duration(0); now < took+time.Minute; now += step {
-		err := c.trouble()
-		// On the narrowest brokers, about one run in twenty fills the queue again half a minute after an outage. That is no storm if
-		// the nodes agree throughout, and the queue is short again after that one period.
-		hadRecovered := now-took >= 10*time.Second || now > took && now >= limit
-		if err != nil && mayBurst && hadRecovered && c.disagreement() == nil {
-			c.Logf("a burst after %v: %v", now, err)
-			for end := now + 30*time.Second; now < end && c.disagreement() == nil; now += step {
-				c.RunFor(step)
-			}
-			mayBurst, err = false, c.trouble()
+		maxDelay := shortQueue
+		if now >= returnsAfter && now < took+returnsAfter+returnsGrace {
+			maxDelay = returnsQueue
 		}
+		err := c.trouble(maxDelay)
 		if err != nil {
 			if now >= limit {
 				return now, fmt.Errorf("after %v, %w", now, err)

@@ -10,8 +10,8 @@
 // # The oracle
 //
 // A cluster has recovered once every node lists all members as alive, has the writes that were made when the fault ended, and
-// the queue is short. That must then last for a minute, except that the queue may fill once more for up to 30 s, while the nodes
-// agree. Within another 20 s, the traffic must be near its rate before the fault.
+// the queue is short. That must then last for a minute, although the queue may approach two seconds while the nodes confirm
+// their returns, half a minute later (rule G15). Within another 20 s, the traffic must be near its rate before the fault.
 //
 // # Running the tests
 //
