@@ -74,7 +74,7 @@ func (g *Gossip) reportMemory() {
 // the given ID, which may be this node. The caller must not hold commands.mu.
 func (g *Gossip) limitOrigin(id NodeID, limit int64) string {
 	const sourceField = 28
-	value, _ := binary.Uvarint(descriptorField(g.encodedDescriptor(id), sourceField, protowire.VarintType))
+	value, _ := binary.Uvarint(descriptorField([]byte(g.encodedDescriptor(id)), sourceField, protowire.VarintType))
 	source := memlimit.Source(min(value, math.MaxUint32))
 	if id == g.GetNodeID() {
 		source = cmp.Or(source, g.memory.source) // the node may have no descriptor yet

@@ -281,16 +281,15 @@ func (g *Gossip) encodedDescriptor(id NodeID) string {
 // descriptorName extracts the name from an encoded descriptor, and returns "" if the name is missing or invalid.
 func descriptorName(descriptor string) string {
 	const nameField = 18
-	text, _ := protowire.ConsumeBytes(descriptorField(descriptor, nameField, protowire.BytesType))
+	text, _ := protowire.ConsumeBytes(descriptorField([]byte(descriptor), nameField, protowire.BytesType))
 	return remote.SanitizeName(string(text[:min(len(text), MaxName+1)]))
 }
 
-// descriptorField returns the encoded value of one field of an encoded descriptor, or nil if the field is missing or the
+// descriptorField returns the encoded value of one field of the encoded descriptor b, or nil if the field is missing or the
 // descriptor is invalid. It decodes no other field and gives up after maxFields fields, because listings call NodeName for
-// every entry and a peer can make its descriptor very large.
-func descriptorField(descriptor string, number protowire.Number, kind protowire.Type) (value []byte) {
+// every entry and a peer can make its descriptor very large. The caller converts the string, which then needs no copy.
+func descriptorField(b []byte, number protowire.Number, kind protowire.Type) (value []byte) {
 	const maxFields = 64
-	b := []byte(descriptor)
 	for i := 0; i < maxFields && len(b) > 0; i++ {
 		n, k, size := protowire.ConsumeField(b)
 		if size < 0 {

@@ -81,6 +81,9 @@ func (p *Port) watch(conn *remote.Link, addr transport.Addr, dialed bool) *callL
 func (s *callLinks) list() []*callLink {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(s.all) == 0 {
+		return nil // the common case of each Status, for which SortedFunc would allocate
+	}
 	return slices.SortedFunc(maps.Keys(s.all), func(a, b *callLink) int { return cmp.Compare(a.serial, b.serial) })
 }
 
