@@ -21,6 +21,9 @@ import (
 // has an invisible character that is no part of its spelling.
 func visible(text string) string {
 	text = strings.ToValidUTF8(text, string(utf8.RuneError))
+	if !strings.ContainsFunc(text, isInvisible) {
+		return text // as for most text, in which finding the clusters would be the main cost
+	}
 	var b strings.Builder
 	for clusters := graphemes.FromString(text); clusters.Next(); {
 		cluster := clusters.Value()
@@ -36,8 +39,10 @@ func visible(text string) string {
 // isInvisible reports whether r has no glyph, or looks like an ordinary space without being one.
 func isInvisible(r rune) bool {
 	const blankBraille = '\u2800'
-	return !unicode.IsPrint(r) || r == blankBraille ||
-		r >= utf8.RuneSelf && unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
+	if r < utf8.RuneSelf {
+		return r < ' ' || r > '~'
+	}
+	return !unicode.IsPrint(r) || r == blankBraille || unicode.In(r, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector)
 }
 
 const (
@@ -144,6 +149,9 @@ var quotation = regexp.MustCompile(`&#34;([^\\]|\\.)*?&#34;`)
 // direction of its own, so that the words of a right-to-left key are in the same order as in the list of entries.
 func sentence(text string) template.HTML {
 	escaped := template.HTMLEscapeString(visible(text))
+	if !strings.Contains(text, `"`) {
+		return template.HTML(escaped)
+	}
 	return template.HTML(quotation.ReplaceAllStringFunc(escaped, func(quoted string) string {
 		if utf8.RuneCountInString(quoted) == len(quoted) {
 			return quoted

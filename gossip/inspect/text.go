@@ -32,8 +32,11 @@ func shortKey(n int, key string) string {
 	if utf8.RuneCountInString(key) > n {
 		key = head(n/2, key) + "…" + tail(n/2-1, key)
 	}
-	return visible(strings.NewReplacer("\n", `\n`, "\t", `\t`, `\`, `\\`).Replace(key))
+	return visible(keyEscaper.Replace(key))
 }
+
+// keyEscaper keeps a key on one line, and a backslash in it from looking like the start of an escape sequence.
+var keyEscaper = strings.NewReplacer("\n", `\n`, "\t", `\t`, `\`, `\\`)
 
 // head returns the grapheme clusters that fit into the first n characters of text. A part of a cluster would look like
 // another character, such as a letter without its accent.
