@@ -189,9 +189,7 @@ func (g *Gossip) descriptorCommand(desc *NodeDescriptor) (*command, error) {
 	if err := g.checkInfo(key, size); err != nil {
 		return nil, err
 	}
-	return &command{Command: core.Command{
-		Op: core.OpDescriptor, Node: desc.GetNodeId(), Key: key, Value: string(value),
-	}}, nil
+	return &command{Op: core.OpDescriptor, Node: desc.GetNodeId(), Key: key, Value: string(value)}, nil
 }
 
 // invalidUTF8Field returns the path and the content of the first string field in desc that is not valid UTF-8. The

@@ -69,9 +69,9 @@ func (g *Gossip) joinOne(ctx context.Context, addr transport.Addr) (Peer, error)
 
 	// The key orders concurrent calls in a simulation.
 	c := &command{
-		Command: core.Command{Op: core.OpSync, Key: addr.String()},
-		until:   untilLinked,
-		reply:   make(chan response, 1),
+		Op: core.OpSync, Key: addr.String(),
+		until: untilLinked,
+		reply: make(chan response, 1),
 	}
 	c.join = &joinCall{command: c, addr: addr}
 

@@ -39,7 +39,7 @@ func TestSentFrameBuffersAreReused(t *testing.T) {
 				k.out.put(make([]byte, 12345))
 			}
 			k.out.close()
-			(&Gossip{env: env{inbox: newInbox()}}).write(k)
+			(&Gossip{inbox: newInbox()}).write(k)
 			if got := len(frameMemory(12345)) == 12345; got != tt.want {
 				t.Errorf("buffer of a sent frame reused: %v, want %v", got, tt.want)
 			}

@@ -26,7 +26,7 @@ type storeFlush struct {
 
 func startFlush(calls pendingCalls, queue *commands, entries *persist.Entries) storeFlush {
 	f := storeFlush{calls, queue.next()}
-	calls[f.n] = &command{Command: core.Command{N: f.n, Op: core.OpSync}, until: untilWritten, reply: make(chan response, 1)}
+	calls[f.n] = &command{N: f.n, Op: core.OpSync, until: untilWritten, reply: make(chan response, 1)}
 	if !entries.Await(f.n) {
 		f.Abandon()
 	}

@@ -34,7 +34,7 @@ func (u *upkeep) finishShares() error {
 	refused := 0
 	for s, cmd := range all.Final {
 		cmd.N = u.commands.next()
-		err := u.applyShare(&command{Command: cmd, writeArgs: writeArgs{share: s, byUpkeep: true, isQuiet: true}})
+		err := u.applyShare(&command{Command: cmd, share: s, byUpkeep: true, isQuiet: true})
 		if errors.Is(err, ErrLimit) {
 			refused++
 			if first == nil {

@@ -15,8 +15,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/grapevine-go/grapevine/internal/core"
 )
 
 // A pendingModel queues and ends writes without a node, and knows which of them are pending.
@@ -31,7 +29,7 @@ func newPendingModel() *pendingModel {
 }
 
 func (m *pendingModel) write(key string) {
-	c := &command{Command: core.Command{Key: key, N: m.q.next()}}
+	c := &command{Key: key, N: m.q.next()}
 	m.q.addPending(key, &pendingWrite{n: c.N})
 	m.queue = append(m.queue, c)
 	m.latest[key] = c.N

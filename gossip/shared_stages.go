@@ -23,7 +23,7 @@ func (st stages) IsCaughtUp() bool {
 func (st stages) WaitCaughtUp(ctx context.Context) error {
 	g := st.g
 	if !isClosed(g.caughtUp) {
-		c := &command{Command: core.Command{Op: core.OpCatchUp}, reply: make(chan response, 1)}
+		c := &command{Op: core.OpCatchUp, reply: make(chan response, 1)}
 		_ = g.enqueue(c) // prompts the core to check now; if this fails, the core checks later anyway
 	}
 	return g.waitUntil(ctx, g.caughtUp, "the node has caught up")

@@ -15,11 +15,11 @@ import (
 )
 
 func newWrite(key string, val []byte, ttl time.Duration) *command {
-	return &command{Command: core.Command{Op: core.OpAdd, Key: key, Value: string(val), TTL: int64(ttl)}}
+	return &command{Op: core.OpAdd, Key: key, Value: string(val), TTL: int64(ttl)}
 }
 
 func newDeletion(key string) *command {
-	return &command{Command: core.Command{Op: core.OpDelete, Key: key}}
+	return &command{Op: core.OpDelete, Key: key}
 }
 
 // add submits the write c, and adds the key to any error.

@@ -76,7 +76,7 @@ func (g *Gossip) shares() *tally.Shares {
 			Post:    g.inbox.call,
 			Report:  g.report,
 			Submit: func(s *tally.Share, c core.Command, isQuiet bool) error {
-				return g.submit(&command{Command: c, writeArgs: writeArgs{share: s, isQuiet: isQuiet}})
+				return g.submit(&command{Command: c, share: s, isQuiet: isQuiet})
 			},
 			ErrStopped: ErrStopped,
 			ErrLimit:   ErrLimit,

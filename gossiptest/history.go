@@ -93,7 +93,7 @@ func NewHistory(s *Sim) *History { return &History{sim: s} }
 // An operation that returns an error may still have taken effect. If the error proves that it did not, as a "not
 // the leader" error does, omit the operation in [History.Check] to make the check faster.
 func (h *History) Do[R any](client int, input any, f func() (output R, err error)) {
-	o := &numberedOperation{Operation: Operation{Client: client, Input: deepCopy(input), Return: math.MaxInt64}}
+	o := &numberedOperation{Client: client, Input: deepCopy(input), Return: math.MaxInt64}
 	h.sim.perform(h.describe(o), false, func(n int) bool {
 		h.mu.Lock()
 		o.n, o.Call = n, h.uniqueTime()

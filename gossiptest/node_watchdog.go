@@ -242,10 +242,10 @@ func libraryEntry(stack string) string {
 			break
 		}
 	}
-	arguments := strings.LastIndex(entry, "(")
-	if arguments < 0 || strings.Contains(entry, "/gossiptest") {
+	function, _, ok := strings.CutLast(entry, "(")
+	if !ok || strings.Contains(entry, "/gossiptest") {
 		return ""
 	}
-	name := strings.TrimSuffix(entry[:arguments], "[...]")
+	name := strings.TrimSuffix(function, "[...]")
 	return name[strings.LastIndex(name, ".")+1:]
 }

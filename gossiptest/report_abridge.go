@@ -200,8 +200,8 @@ func briefCalls(frames [][]string) string {
 	var calls []string
 	for _, f := range frames {
 		name, _, _ := strings.Cut(f[1], " in goroutine ")
-		if i := strings.LastIndex(name, "("); i > 0 && strings.HasSuffix(name, ")") {
-			name = name[:i]
+		if function, _, _ := strings.CutLast(name, "("); function != "" && strings.HasSuffix(name, ")") {
+			name = function
 		}
 		if !strings.HasPrefix(name, "runtime.") && !strings.HasPrefix(name, "internal/") {
 			calls = append(calls, name+" "+f[2])

@@ -143,7 +143,7 @@ func TestSavedFailureThatChanged(t *testing.T) {
 // TestSavedFailureElsewhere checks that a saved failure still matches when the test is in another directory, and
 // when the file has no line that identifies the failure.
 func TestSavedFailureElsewhere(t *testing.T) {
-	o := outcome{evidence: evidence{failures: []failure{{message: message{text: "\n\tError Trace:\t/ci/shop/orders_test.go:12\n"}}}}}
+	o := outcome{failures: []failure{{text: "\n\tError Trace:\t/ci/shop/orders_test.go:12\n"}}}
 	for line, want := range map[string]bool{
 		"\tError Trace:\t/home/me/shop/orders_test.go:7": true, "": true, "\tError Trace:\t/ci/shop/users_test.go:12": false,
 	} {

@@ -22,91 +22,91 @@ var networkFaults = []struct {
 	seen func(out, in, other flow) bool // checks the flows during the fault: n0 to n1, n1 to n0, and n1 to n2
 }{
 	{
-		Fault: fault.Fault{Kind: fault.Partition, Nodes: []int{0}},
-		seen:  func(out, in, other flow) bool { return out.sent > 0 && out.got == 0 && in.got == 0 && other.clean() },
+		Kind: fault.Partition, Nodes: []int{0},
+		seen: func(out, in, other flow) bool { return out.sent > 0 && out.got == 0 && in.got == 0 && other.clean() },
 	},
 	{
-		Fault: fault.Fault{Kind: fault.OneWay, Nodes: []int{0}, To: []int{1}},
-		seen:  func(out, in, other flow) bool { return out.sent > 0 && out.got == 0 && in.clean() && other.clean() },
+		Kind: fault.OneWay, Nodes: []int{0}, To: []int{1},
+		seen: func(out, in, other flow) bool { return out.sent > 0 && out.got == 0 && in.clean() && other.clean() },
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Flap, Nodes: []int{0}, Every: 500 * time.Millisecond},
+		Kind: fault.Flap, Nodes: []int{0}, Every: 500 * time.Millisecond,
 		seen: func(out, in, other flow) bool { // a round trip takes twice half a second
 			return out.got > 50 && out.got < 100 && in.got > 50 && in.got < 100 && out.down >= 2 && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Slow, Nodes: []int{0}, Amount: 5},
+		Kind: fault.Slow, Nodes: []int{0}, Amount: 5,
 		seen: func(out, in, other flow) bool {
 			five := 5 * streamLatency
 			return slices.Min(out.delays) == five && slices.Max(out.delays) == five && slices.Min(in.delays) == five && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Loss, Amount: 0.5},
+		Kind: fault.Loss, Amount: 0.5,
 		seen: func(out, in, other flow) bool {
 			return out.resent() && in.resent() && other.resent() && out.none < 4
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Burst, Amount: 0.2},
+		Kind: fault.Burst, Amount: 0.2,
 		seen: func(out, in, other flow) bool {
 			return out.resent() && in.resent() && other.resent() && out.whole >= 4 && out.none >= 4 && out.whole == in.whole
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Bandwidth, Nodes: []int{0}, Amount: 5000},
+		Kind: fault.Bandwidth, Nodes: []int{0}, Amount: 5000,
 		seen: func(out, in, other flow) bool { // a frame of 100 bytes takes 20 ms to leave, and delays frames to other hosts
 			return out.took == 40*time.Millisecond && out.sent > 45 && out.sent < 55 && in.clean() && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.HostRate, Nodes: []int{0}, Amount: 40_000},
+		Kind: fault.HostRate, Nodes: []int{0}, Amount: 40_000,
 		seen: func(out, in, other flow) bool { // two links share the line, so a frame of 100 bytes takes 5 ms
 			return out.delayedBy(5*time.Millisecond) && in.delayedBy(5*time.Millisecond) && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.LinkRate, Nodes: []int{0}, To: []int{1}, Amount: 40_000},
+		Kind: fault.LinkRate, Nodes: []int{0}, To: []int{1}, Amount: 40_000,
 		seen: func(out, in, other flow) bool {
 			return out.delayedBy(2500*time.Microsecond) && in.delayedBy(2500*time.Microsecond) && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.MTU, Nodes: []int{0}, Amount: 99},
+		Kind: fault.MTU, Nodes: []int{0}, Amount: 99,
 		seen: func(out, in, other flow) bool { // nothing is lost, but nothing arrives until the fault ends
 			stalled := func(t flow) bool { return t.got == t.sent && t.first > faultEnd && t.behind+t.twice+t.down == 0 }
 			return stalled(out) && stalled(in) && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Firewall, Nodes: []int{0}},
+		Kind: fault.Firewall, Nodes: []int{0},
 		seen: func(out, in, other flow) bool { // open links stay up; TestFirewallBlocksDials covers new ones
 			return out.clean() && in.clean() && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Pause, Nodes: []int{0}},
+		Kind: fault.Pause, Nodes: []int{0},
 		seen: func(out, in, other flow) bool { // timers and incoming frames wait until the pause ends
 			return out.took >= faultFor-2*streamTick && in.got == in.sent && in.first == faultEnd && in.last < faultEnd+streamLatency && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Overload, Nodes: []int{0}, Amount: 0.002},
+		Kind: fault.Overload, Nodes: []int{0}, Amount: 0.002,
 		seen: func(out, in, other flow) bool { // nothing is lost, but everything is slower
 			late := func(t flow) bool { return t.got == t.sent && t.late == t.sent && t.behind+t.twice+t.down == 0 }
 			return late(out) && late(in) && out.took >= 2*time.Millisecond && other.clean()
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Datagrams, Amount: 0.5},
+		Kind: fault.Datagrams, Amount: 0.5,
 		seen: func(out, in, other flow) bool {
 			half := func(t flow) bool { return t.got > t.sent/4 && t.got < t.sent*3/4 && t.behind+t.late+t.down == 0 }
 			return half(out) && half(in) && half(other)
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Duplicate, Amount: 0.5},
+		Kind: fault.Duplicate, Amount: 0.5,
 		seen: func(out, in, other flow) bool {
 			half := func(t flow) bool {
 				return t.twice > t.sent/4 && t.twice < t.sent*3/4 && t.got == t.sent && t.down == 0
@@ -115,7 +115,7 @@ var networkFaults = []struct {
 		},
 	},
 	{
-		Fault: fault.Fault{Kind: fault.Reorder, Amount: 0.5},
+		Kind: fault.Reorder, Amount: 0.5,
 		seen: func(out, in, other flow) bool {
 			some := func(t flow) bool { return t.behind > 10 && t.got == t.sent && t.twice+t.down == 0 }
 			return some(out) && some(in) && some(other)

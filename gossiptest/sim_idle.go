@@ -97,8 +97,8 @@ func isEmpty(v reflect.Value) bool {
 		return true
 	case reflect.Struct:
 		hasEmpty := false
-		for i := range v.NumField() {
-			if f := v.Field(i); isEmpty(f) {
+		for _, f := range v.Fields() {
+			if isEmpty(f) {
 				hasEmpty = true
 			} else if !f.IsZero() {
 				return false

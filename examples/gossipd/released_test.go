@@ -108,7 +108,7 @@ func TestReleased(t *testing.T) {
 	} {
 		r.command(a, "", args)
 	}
-	for _, name := range strings.Fields(`run get list watch explain members status check put delete export import
+	for name := range strings.FieldsSeq(`run get list watch explain members status check put delete export import
 		event join leave forget bar unbar meta hold bootstrap`) {
 		r.command(a, "", name+" --help")
 	}

@@ -79,7 +79,7 @@ func TestRingConverges(t *testing.T) {
 		}
 		for _, line := range all {
 			zones := map[byte]bool{}
-			for _, addr := range strings.Fields(line) {
+			for addr := range strings.FieldsSeq(line) {
 				zones[addr[1]%3] = true // Hosts are named n0 to n5, and the digit modulo 3 gives the zone.
 			}
 			if len(zones) != 3 {

@@ -194,7 +194,7 @@ func (e *Endpoint) start(ctx context.Context, k *call, to gossip.NodeID, method 
 	e.calling++
 	k.conn, k.lane = c, c.join(method)
 	k.expectsReady = !c.isOpened && e.takesForReady(to) && !isCallBack(ctx, to)
-	k.request = message{Call: wire.Call{Kind: wire.CallRequest, Method: method, Payload: request}, call: k}
+	k.request = message{Kind: wire.CallRequest, Method: method, Payload: request, call: k}
 	if k.lane.calls == 1 {
 		k.lane.pace.estimate = limit
 	}

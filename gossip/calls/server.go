@@ -216,7 +216,7 @@ func (c *conn) startJob(m wire.Call) *job {
 	if m.Timeout > 0 && m.Timeout < math.MaxInt64/uint64(time.Microsecond) {
 		j.deadline = time.Now().Add(time.Duration(m.Timeout) * time.Microsecond) // see conn.startRequest
 	}
-	j.lane, j.response = c.join(m.Method), message{Call: wire.Call{ID: m.ID}, job: j}
+	j.lane, j.response = c.join(m.Method), message{ID: m.ID, job: j}
 	j.respond = func(kind wire.CallKind, payload []byte) { c.respond(j, kind, payload) }
 	j.isCallerWarming = c.link.IsWarming
 	c.lastID, c.jobs[m.ID], c.idle = m.ID, j, 0

@@ -91,7 +91,7 @@ func (d *drain) add(packet [][]byte) (repeats int) {
 	for _, data := range slices.Backward(packet) { // memberlist's queue returns the newest message first
 		m := d.index[string(data)]
 		if m == nil {
-			m = &drained{message: message{data: bytes.Clone(data)}}
+			m = &drained{data: bytes.Clone(data)}
 			d.index[string(data)], d.messages, d.bytes = m, append(d.messages, m), d.bytes+m.size()
 		}
 		if m.lastPacket != d.packets {

@@ -283,7 +283,7 @@ func (r *roster) localPeer(self *Node) peer {
 	if node == nil || self == nil {
 		return peer{}
 	}
-	return peer{Member: members.Member{NodeID: node.GetNodeID(), Name: self.Name, Address: self.Address()}, isBridge: true}
+	return peer{NodeID: node.GetNodeID(), Name: self.Name, Address: self.Address(), isBridge: true}
 }
 
 // refresh applies Grapevine's current member list.

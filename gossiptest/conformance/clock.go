@@ -77,7 +77,7 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 	// bubble so that synctest does not report the wait as a deadlock.
 	abandoned := make(chan struct{})
 	over := make(chan outcome, 1)
-	ct := &clockTrial{trial: trial{id: tr.id}, wrap: h.Wrap}
+	ct := &clockTrial{id: tr.id, wrap: h.Wrap}
 	ct.cite(c.Rule)
 	go labelGoroutines(context.Background(), tr.id, func() {
 		defer close(over) // deferred in case New calls t.Fatal

@@ -211,7 +211,7 @@ func (tr *resolverTrial) recoverWrapper(ctx context.Context) {
 		}
 	}
 
-	source := &probeWatcher{probeResolver: probeResolver{addrs: addrs}}
+	source := &probeWatcher{addrs: addrs}
 	wrap(source)
 	if w := tr.watch(ctx); !w.running() && source.calls.Load() == 1 {
 		tr.cite(reportRule)

@@ -30,7 +30,7 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 	rest := tr.ts
 	start := func(s scenario, done chan<- *transportTrial) {
 		part := &transportTrial{harness: tr.harness, ts: rest[:s.nodes],
-			trial: trial{id: tr.id, timeout: tr.timeout, extra: tr.extra}}
+			id: tr.id, timeout: tr.timeout, extra: tr.extra}
 		part.cite(s.rule)
 		rest = rest[s.nodes:]
 		go func() {

@@ -19,7 +19,7 @@ import (
 // addrs returns the addresses of endpoints with names of one letter.
 func addrs(names string) []transport.Addr {
 	var list []transport.Addr
-	for _, name := range strings.Split(names, "") {
+	for name := range strings.SplitSeq(names, "") {
 		list = append(list, transport.MakeAddr("mem", name))
 	}
 	return list

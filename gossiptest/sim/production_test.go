@@ -56,7 +56,7 @@ type script struct {
 }
 
 func (s script) model() simnet.Options {
-	return simnet.Options{Seed: s.seed, Batch: time.Millisecond, Model: simnet.Model{Latency: 10 * time.Millisecond, Jitter: 0.1, DialTimeout: time.Second}}
+	return simnet.Options{Seed: s.seed, Batch: time.Millisecond, Latency: 10 * time.Millisecond, Jitter: 0.1, DialTimeout: time.Second}
 }
 
 func (s script) startOf(node int) time.Duration { return begin + time.Duration(node)*time.Millisecond }

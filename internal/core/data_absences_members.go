@@ -153,7 +153,7 @@ func (w *witness) missing(desc *Record, published int64) {
 		w.absences.raiseFloor(to)
 		return
 	}
-	w.absences.merge(wire.Absence{Run: wire.Run{Node: desc.Node, Incarnation: desc.Incarnation}, To: to, IsShared: caps.Has(wire.CapShared)})
+	w.absences.merge(wire.Absence{Node: desc.Node, Incarnation: desc.Incarnation, To: to, IsShared: caps.Has(wire.CapShared)})
 }
 
 // missingSinceLastRun is like missing, for an element of w.former.

@@ -204,7 +204,7 @@ func TestListOfAbsencesIsBounded(t *testing.T) {
 	p := w.admitted(t, 10, 1, wire.Chord)
 	for i := range int64(names) {
 		w.steps = 0
-		sendAbsences(p, wire.Absence{Run: wire.Run{Node: uint64(100 + i), Incarnation: 1}, To: epoch + hour + i})
+		sendAbsences(p, wire.Absence{Node: uint64(100 + i), Incarnation: 1, To: epoch + hour + i})
 	}
 	w.wire(1, 2).out = nil
 	w.idle(p, 10*second)
@@ -221,7 +221,7 @@ func TestListOfAbsencesIsBounded(t *testing.T) {
 func TestMarksEndInShortSteps(t *testing.T) {
 	const deletions, budget = 7000, 2000
 	w, p := settledNode(t, func(c *core.Config) { c.Limits.Tombstones = budget })
-	x := wire.Absence{Run: wire.Run{Node: 20, Incarnation: 1}, To: epoch + w.now + second}
+	x := wire.Absence{Node: 20, Incarnation: 1, To: epoch + w.now + second}
 	sendAbsences(p, x)
 	for i := range deletions {
 		w.now, w.steps = w.now+1, 0
@@ -263,7 +263,7 @@ func TestFullListsOfAbsencesFallQuiet(t *testing.T) {
 	for i := range uint64(512) {
 		for n, p := range peers {
 			w.steps = 0
-			sendAbsences(p, wire.Absence{Run: wire.Run{Node: 100 + i + uint64(n), Incarnation: 1}, To: epoch, IsFinal: true})
+			sendAbsences(p, wire.Absence{Node: 100 + i + uint64(n), Incarnation: 1, To: epoch, IsFinal: true})
 		}
 	}
 	w.latency = 10 * ms

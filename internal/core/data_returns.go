@@ -40,7 +40,7 @@ func (r *returns) noteIncarnation() { r.own = latestRuns(append(r.own, r.inc)) }
 // runsOfStore returns the stored form of r.stored for the next process. HasEnded tells its elements from the stored absences.
 func (r *returns) runsOfStore() (runs []wire.Absence) {
 	for _, inc := range latestRuns(slices.Concat(r.stored, r.own)) {
-		runs = append(runs, wire.Absence{Run: wire.Run{Node: r.node, Incarnation: inc}, To: int64(inc), HasEnded: true})
+		runs = append(runs, wire.Absence{Node: r.node, Incarnation: inc, To: int64(inc), HasEnded: true})
 	}
 	return runs
 }

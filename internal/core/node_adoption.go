@@ -163,7 +163,7 @@ func (c *Core) listed(owners []uint64) {
 	for _, node := range owners {
 		if node != c.node && !isAbsent[node] && !c.SharesStore(node) {
 			// The keys do not say which run has written last. Any run of the owner can end an absence of the lowest incarnation.
-			x := wire.Absence{Run: wire.Run{Node: node, Incarnation: 1}, To: a.timeOf(0), IsShared: true}
+			x := wire.Absence{Node: node, Incarnation: 1, To: a.timeOf(0), IsShared: true}
 			for _, y := range a.list {
 				if y.Run == x.Run {
 					x.To = max(x.To, y.To+1) // or it would pass for an absence that has ended

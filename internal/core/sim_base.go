@@ -128,7 +128,7 @@ func (c *Core) resume(inc uint64) {
 	c.ownInfos.renew()
 	key, own := syskeys.Descriptor(c.node), &c.ownInfos.descriptor
 	if rec := c.store.Record(key); rec != nil && rec.State == wire.Live && rec.Node == c.node && rec.Incarnation == inc {
-		*own = ownInfo{OwnInfo: OwnInfo{Key: key, Value: rec.Value()}, at: c.now.Mono + descriptorPeriod(c.clusterSize()), wrote: rec.Born}
+		*own = ownInfo{Key: key, Value: rec.Value(), at: c.now.Mono + descriptorPeriod(c.clusterSize()), wrote: rec.Born}
 		if rec.TTL() != 0 {
 			own.at = rec.Born + rec.TTL()/2
 		}

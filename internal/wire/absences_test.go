@@ -17,8 +17,8 @@ func absencesFrame() *wire.Frame {
 	return &wire.Frame{
 		Infos: []wire.Info{{Body: wire.Body{Node: 1, Seq: 2, ExposedSince: 9}.With("a", "")}},
 		Absences: &wire.Absences{Seq: 1, Ack: 2, Floor: 3, List: []wire.Absence{
-			{Run: wire.Run{Node: 4, Incarnation: 5}, To: 6, IsShared: true},
-			{Run: wire.Run{Node: 7, Incarnation: 8}, HasEnded: true, IsFinal: true},
+			{Node: 4, Incarnation: 5, To: 6, IsShared: true},
+			{Node: 7, Incarnation: 8, HasEnded: true, IsFinal: true},
 		}},
 	}
 }

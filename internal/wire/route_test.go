@@ -35,13 +35,12 @@ func TestRouteLimits(t *testing.T) {
 // FuzzDecodeRoute checks that package protobuf reads an accepted frame, and its re-encoding, as DecodeRoute does.
 func FuzzDecodeRoute(f *testing.F) {
 	f.Add(wire.AppendRoute(nil, wire.Route{Ticket: 1 << 63}))
-	f.Add(wire.AppendRoute(nil, wire.Route{AddressCheck: wire.AddressCheck{
-		Check: 1, Checked: 300, Failure: "refused\xff", SeenAt: "10.0.0.5", Misplaced: true}}))
+	f.Add(wire.AppendRoute(nil, wire.Route{Check: 1, Checked: 300, Failure: "refused\xff", SeenAt: "10.0.0.5", Misplaced: true}))
 	f.Add(wire.AppendRoute(wire.AppendHello(nil, 1, wire.Addr{}, &wire.Hello{Reason: wire.ForCalls}, false),
 		wire.Route{To: 300, Relays: 1, Hello: make([]byte, 200), Names: []string{"web-1", "", "\xff"}}))
 	f.Add(wire.AppendRoute(nil, wire.Route{RollCall: &wire.RollCall{Caller: 1, Incarnation: 1 << 60, Round: 3, Attempt: 4,
 		Holds:   wire.Mark{NodeID: 5, Incarnation: 6, Seq: 7},
-		Answers: []wire.Answer{{Mark: wire.Mark{NodeID: 8, Incarnation: 9, Seq: 10}, Waits: true, Peer: 11}, {}}}}))
+		Answers: []wire.Answer{{NodeID: 8, Incarnation: 9, Seq: 10, Waits: true, Peer: 11}, {}}}}))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		r, err := wire.DecodeRoute(frame)
 		if err != nil {

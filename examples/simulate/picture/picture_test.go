@@ -57,7 +57,7 @@ func TestOverlay(t *testing.T) {
 			count[e.Name.Local]++
 			for _, a := range e.Attr {
 				if a.Name.Local == "class" {
-					for _, class := range strings.Fields(a.Value) {
+					for class := range strings.FieldsSeq(a.Value) {
 						count[e.Name.Local+"."+class]++
 					}
 				}

@@ -221,8 +221,7 @@ func TestEveryWayToWriteIsModeled(t *testing.T) {
 		"Gossip": node, "Node": reflect.TypeFor[*grapevine.Node](), "Key": reflect.TypeFor[gossip.Key[[]byte]](),
 	} {
 		exempt := strings.Fields(notWrites[name])
-		for i := range typ.NumMethod() {
-			m := typ.Method(i)
+		for m := range typ.Methods() {
 			if _, isPromoted := node.MethodByName(m.Name); !(name == "Node" && isPromoted) && !slices.Contains(exempt, m.Name) {
 				missing[name+"."+m.Name] = true
 			}

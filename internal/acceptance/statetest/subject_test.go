@@ -109,8 +109,8 @@ func (constructors) Limiter(g *gossip.Gossip, name string, limit int, period tim
 func (s *subject) methods() (all []method) {
 	for _, receiver := range slices.Sorted(maps.Keys(s.receivers)) {
 		t := reflect.TypeOf(s.receivers[receiver])
-		for i := range t.NumMethod() {
-			all = append(all, method{receiver, t.Method(i).Name})
+		for m := range t.Methods() {
+			all = append(all, method{receiver, m.Name})
 		}
 	}
 	return all
@@ -219,8 +219,8 @@ func stub(t reflect.Type) reflect.Value {
 			yield := args[0]
 			yield.Call([]reflect.Value{reflect.ValueOf(prefix + "y"), reflect.Zero(yield.Type().In(1))})
 		}
-		for i := range t.NumOut() {
-			result := reflect.New(t.Out(i)).Elem()
+		for out := range t.Outs() {
+			result := reflect.New(out).Elem()
 			if result.Kind() == reflect.Bool {
 				result.SetBool(true)
 			}

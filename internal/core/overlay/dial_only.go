@@ -176,7 +176,7 @@ func (o *Overlay) surplusHubs() []*Peer {
 		}
 		hubs = append(hubs, p)
 	}
-	memberOf := func(p *Peer) *member { return cmp.Or(o.members.member(p.Node), &member{Member: Member{IsLost: true}}) }
+	memberOf := func(p *Peer) *member { return cmp.Or(o.members.member(p.Node), &member{IsLost: true}) }
 	slices.SortStableFunc(hubs, func(a, b *Peer) int { return o.compareHubs(memberOf(b), memberOf(a)) })
 	return hubs[:max(0, len(hubs)-Hubs)]
 }

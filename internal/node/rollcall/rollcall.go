@@ -99,7 +99,7 @@ type Node struct {
 
 // New returns the Node for host, whose ping interval is given in nanoseconds.
 func New(host Host, ping int64) *Node {
-	return &Node{host: host, ping: ping, caller: caller{suspects: map[uint64]Member{}}}
+	return &Node{host: host, ping: ping, suspects: map[uint64]Member{}}
 }
 
 // A round is the state of one roll call on one node.

@@ -207,7 +207,7 @@ func (w *watchQueue) pop() (Item, bool) {
 		case !w.skips(&n):
 			w.isHandling = true
 			w.current = n
-			e := Item{Change: core.Change{Kind: n.kind, Record: n.rec}, Replay: n.replay}
+			e := Item{Kind: n.kind, Record: n.rec, Replay: n.replay}
 			if !n.replay {
 				e.Dropped = w.dropped
 				w.dropped = 0

@@ -149,7 +149,7 @@ func TestWithoutVirtual(t *testing.T) {
 		{"2001:db8::7/64 2001:db8::5/64", "[2001:db8::7 2001:db8::5]"}, // Linux lists the newest address first
 	} {
 		var addrs []net.Addr
-		for _, text := range strings.Fields(tt.addrs) {
+		for text := range strings.FieldsSeq(tt.addrs) {
 			ip, network, err := net.ParseCIDR(text)
 			if err != nil {
 				t.Fatal(err)

@@ -60,7 +60,7 @@ func TestFaultsHappenAsRequested(t *testing.T) {
 			run(t, tt.opts)
 			got, phase := map[string]int{}, ""
 			sent, lost := 0, 0
-			for _, text := range bytes.Split(bytes.TrimSpace(log.Bytes()), []byte("\n")) {
+			for text := range bytes.SplitSeq(bytes.TrimSpace(log.Bytes()), []byte("\n")) {
 				switch {
 				case bytes.Contains(text, []byte(`"kind":"sent"`)):
 					if phase == tt.measured {
@@ -131,7 +131,7 @@ func TestUpdatesFollowWarmUp(t *testing.T) {
 	run(t, measure.Options{Nodes: 6, Seed: 1, Updates: 4, Partition: 4 * time.Second, Events: &log})
 	writes, phase := map[string]int{}, ""
 	var phases []string
-	for _, text := range bytes.Split(bytes.TrimSpace(log.Bytes()), []byte("\n")) {
+	for text := range bytes.SplitSeq(bytes.TrimSpace(log.Bytes()), []byte("\n")) {
 		var e line
 		if err := json.Unmarshal(text, &e); err != nil {
 			t.Fatal(err)

@@ -238,7 +238,7 @@ func TestFieldsAreAlwaysThere(t *testing.T) {
 	if err := json.Unmarshal(b, &got); err != nil {
 		t.Fatal(err)
 	}
-	for _, f := range strings.Fields(fields) {
+	for f := range strings.FieldsSeq(fields) {
 		if _, ok := got[f]; !ok {
 			t.Errorf("no field %s in %s", f, b)
 		}

@@ -246,8 +246,8 @@ func TestCommutingPostsAreReproducible(t *testing.T) {
 				r := w.Host(0).Start(func(r *simhost.Run) error {
 					for _, p := range slices.Concat(posts[shift:], posts[:shift]) {
 						var wg sync.WaitGroup
-						i := strings.LastIndex(p, " ")
-						wg.Go(func() { r.Post(p[:i], p[i+1:], "", func() { got = append(got, p) }) })
+						before, after, _ := strings.CutLast(p, " ")
+						wg.Go(func() { r.Post(before, after, "", func() { got = append(got, p) }) })
 						wg.Wait()
 					}
 					<-r.Context().Done()

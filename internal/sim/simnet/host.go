@@ -2,6 +2,7 @@ package simnet
 
 import (
 	"math/bits"
+	"slices"
 	"time"
 )
 
@@ -48,9 +49,9 @@ type ref struct {
 }
 
 func (h *host) ref(id ID) (ref, bool) {
-	for i := len(h.refs) - 1; i >= 0; i-- {
-		if h.refs[i].id == id {
-			return h.refs[i], true
+	for _, r := range slices.Backward(h.refs) {
+		if r.id == id {
+			return r, true
 		}
 	}
 	return ref{}, false

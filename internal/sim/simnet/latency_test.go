@@ -26,7 +26,7 @@ func TestLatencyDistributions(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(fmt.Sprintf("%d %v", tt.spread, tt.jitter), func(t *testing.T) {
 			const n, mean = 100_000, 10_000_000
-			s := New(Options{Hosts: 2, Seed: 7, Model: Model{Spread: tt.spread, Jitter: tt.jitter}})
+			s := New(Options{Hosts: 2, Seed: 7, Spread: tt.spread, Jitter: tt.jitter})
 			sum, squares, least, most := 0.0, 0.0, math.Inf(1), 0.0
 			for i := range uint32(n) {
 				x := float64(s.latency(mean, pathOf(0, 1, 1, 0), i)) / mean

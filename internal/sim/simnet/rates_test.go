@@ -84,7 +84,7 @@ func TestRates(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := &stopwatch{}
-			s.n = New(Options{Hosts: 3, Driver: s, Model: Model{Latency: 10 * ms}})
+			s.n = New(Options{Hosts: 3, Driver: s, Latency: 10 * ms})
 			for i := range 3 {
 				s.n.Boot(i)
 			}

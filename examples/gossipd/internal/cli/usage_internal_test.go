@@ -24,7 +24,7 @@ func TestAnnouncementsArePrinted(t *testing.T) {
 		Keys: 5, HiddenKeys: 3, HiddenBytes: 2048,
 		Writers: []api.Share{{Name: "crashed", Keys: 4, Bytes: 3072, HiddenKeys: 3}, {Name: "live", Keys: 1, Bytes: 10}},
 	}})
-	printExplanation(&out, api.Explanation{Info: api.Info{Announced: true, Expires: time.Now().Add(time.Hour)}})
+	printExplanation(&out, api.Explanation{Announced: true, Expires: time.Now().Add(time.Hour)})
 	for _, want := range []string{
 		"retained for 1m30s", "2KiB in 3 keys that failed members have announced",
 		"crashed has 3KiB in 4 keys (3 hidden)\n", "live has 10B in 1 key\n", "expires: when withdrawn\n",

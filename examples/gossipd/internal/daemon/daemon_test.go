@@ -13,7 +13,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -80,7 +79,7 @@ func TestLastAddress(t *testing.T) {
 		{name: "--listen", listen: public + ":7946", chosen: public, now: network(vpn, public)},
 		{name: "--advertise", listen: ":7946", advertise: public + ":1", chosen: public, now: network(vpn, public)},
 	} {
-		s := Daemon{Settings: config.Settings{Listen: c.listen, Advertise: c.advertise, Store: t.TempDir()}}
+		s := Daemon{Listen: c.listen, Advertise: c.advertise, Store: t.TempDir()}
 		s.recordAddress(transport.MakeAddr("tcp", c.chosen+":7946"), network(c.chosen), slog.New(slog.DiscardHandler))
 		if last, ok := s.lastAddress(listening, c.now); last.String() != c.want || ok != (c.want != "") {
 			t.Errorf("%s: the last address is %q, %t, want %q", c.name, last, ok, c.want)
@@ -99,7 +98,7 @@ func TestFrozenChosenAddress(t *testing.T) {
 		&net.IPNet{IP: net.IPv4(192, 0, 2, 7), Mask: net.CIDRMask(24, 32)},
 	}
 	for _, dir := range dirs {
-		d := Daemon{Settings: config.Settings{Listen: ":7946", Store: dir}}
+		d := Daemon{Listen: ":7946", Store: dir}
 		if last, ok := d.lastAddress(&net.TCPAddr{Port: 7946}, locals); !ok || last.String() != "192.0.2.7:7946" {
 			t.Errorf("%s: the last address is %q, %t, want 192.0.2.7:7946", dir, last, ok)
 		}
@@ -138,7 +137,7 @@ func TestAddressWarnings(t *testing.T) {
 		{addr: "10.0.0.5:7946"},
 		{addr: "10.0.2.15:7946", doubt: errors.New("NAT"), want: `set --advertise" addr=10.0.2.15:7946 err=NAT`},
 	} {
-		s, log := Daemon{Settings: config.Settings{Listen: ":7946"}}, new(strings.Builder)
+		s, log := Daemon{Listen: ":7946"}, new(strings.Builder)
 		addr, logger := transport.MakeAddr("tcp", c.addr), slog.New(slog.NewTextHandler(log, nil))
 		s.warnAboutAddress(addr, c.doubt, logger)
 		if !strings.Contains(log.String(), c.want) || c.want == "" && log.Len() > 0 {
@@ -160,7 +159,7 @@ func TestLoopbackWarning(t *testing.T) {
 		{listen: ":7946", advertise: "127.0.0.1:7946", chosen: "127.0.0.1:7946"},
 		{listen: "web5:7946", chosen: "10.0.0.5:7946"},
 	} {
-		s, log := Daemon{Settings: config.Settings{Listen: c.listen, Advertise: c.advertise}}, new(strings.Builder)
+		s, log := Daemon{Listen: c.listen, Advertise: c.advertise}, new(strings.Builder)
 		s.warnAboutAddress(transport.MakeAddr("tcp", c.chosen), nil, slog.New(slog.NewTextHandler(log, nil)))
 		if strings.Contains(log.String(), "other machines cannot reach") != c.warns {
 			t.Errorf("%+v: the log is %q", c, log)

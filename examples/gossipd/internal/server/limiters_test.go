@@ -101,7 +101,7 @@ func TestAllowances(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, nil)
 		rate := api.Rate{Limit: 44, Period: time.Hour}
 		var d *daemon
-		for _, name := range strings.Split("abcdefghij", "") {
+		for name := range strings.SplitSeq("abcdefghij", "") {
 			d = startDaemon(t, network, name, func(s *Server) {
 				s.RateLimits.Rates = map[string]api.Rate{"zero": rate, "default": rate, "half": rate, "whole": rate}
 				s.RateLimits.Allowances = map[string]float64{"zero": 0, "half": 0.5, "whole": 1}
