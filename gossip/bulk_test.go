@@ -61,8 +61,7 @@ func TestImportReportsEveryEntry(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("Import = %+v, want %+v", got, want)
 		}
-		var bulk *gossip.BulkError
-		if !errors.As(err, &bulk) || !errors.Is(err, gossip.ErrBadKey) || bulk.Total != 7 || bulk.Count != 1 ||
+		if bulk, ok := errors.AsType[*gossip.BulkError](err); !ok || !errors.Is(err, gossip.ErrBadKey) || bulk.Total != 7 || bulk.Count != 1 ||
 			bulk.Refused[0].Key != "\xff" {
 			t.Errorf("error = %#v, want a BulkError for the invalid key", err)
 		}
@@ -76,8 +75,7 @@ func TestBulkErrorIsBounded(t *testing.T) {
 				yield(fmt.Sprint(i), gossip.Info{TTL: -1})
 			}
 		})
-		var bulk *gossip.BulkError
-		if !errors.As(err, &bulk) || bulk.Count != 1500 || len(bulk.Refused) != 1000 || bulk.Refused[999].Key != "999" {
+		if bulk, ok := errors.AsType[*gossip.BulkError](err); !ok || bulk.Count != 1500 || len(bulk.Refused) != 1000 || bulk.Refused[999].Key != "999" {
 			t.Errorf("AddInfos = %v, want 1,500 refusals, with the first 1,000 listed", err)
 		}
 	})

@@ -41,8 +41,8 @@ func Example_startedNode() {
 	fmt.Println(err)
 
 	report := make([]byte, 20_000)
-	var limit *gossip.LimitError
-	if err := node.Put(ctx, "report:7", report, nil); errors.As(err, &limit) {
+	err = node.Put(ctx, "report:7", report, nil)
+	if limit, ok := errors.AsType[*gossip.LimitError](err); ok {
 		fmt.Printf("%s is %d, and the write needs %d\n", limit.Limit, limit.Max, limit.Need)
 	}
 	// Output:

@@ -19,8 +19,8 @@ func ExampleLimitError() {
 	}
 
 	report := make([]byte, 2000)
-	var limit *gossip.LimitError
-	if err := g.AddInfo("report:7", report, 0); errors.As(err, &limit) {
+	err = g.AddInfo("report:7", report, 0)
+	if limit, ok := errors.AsType[*gossip.LimitError](err); ok {
 		fmt.Printf("%s of node %d is %d, and the write needs %d\n", limit.Limit, limit.NodeID, limit.Max, limit.Need)
 	}
 	// Output: Limits.WriterBytes of node 1 is 1000, and the write needs 2208

@@ -71,7 +71,7 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 	if reason = callout.Vet("the caller of the function of OnRefused", reason); reason == nil {
 		reason = errors.New("the Transport gave no reason")
 	}
-	if notice := (*plugin.Notice)(nil); errors.As(reason, &notice) {
+	if notice, ok := errors.AsType[*plugin.Notice](reason); ok {
 		g.noticeFromTransport(notice)
 		return
 	}
@@ -82,8 +82,8 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 
 	// %.0w wraps the error without printing it, because the text of reason already says what happened.
 	err := &RefusedError{Peer: Peer{Addr: from}, Reason: fmt.Errorf("%.0w%w", refusalErrors[refusal], reason)}
-	var alert *net.OpError
-	err.ByPeer = errors.As(reason, &alert) && alert.Op == "remote error" // crypto/tls reports the peer's alerts this way
+	alert, ok := errors.AsType[*net.OpError](reason)
+	err.ByPeer = ok && alert.Op == "remote error" // crypto/tls reports the peer's alerts this way
 	if err.ByPeer {
 		g.stats.refusedUs.add(refusal)
 	} else {

@@ -85,11 +85,11 @@ var errQueueFull = fmt.Errorf("%w", ErrLimit)
 // the application could otherwise fire the alert on the count.
 func (g *Gossip) writeRefused(key string, err error) {
 	p := hook.Problem{Text: "writes are refused"}
-	switch limit := (*LimitError)(nil); {
-	case errors.As(err, &limit) && limit.Limit == LimitWriteRate:
+	switch limit, ok := errors.AsType[*LimitError](err); {
+	case ok && limit.Limit == LimitWriteRate:
 		p.Subject = limit.Limit
 		p.Advice = "Write less often, or raise the limit."
-	case limit != nil:
+	case ok:
 		p.Subject = limit.Limit
 	case errors.Is(err, errQueueFull):
 		p.Subject = "the queue is full"

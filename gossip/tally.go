@@ -88,8 +88,7 @@ func (g *Gossip) shares() *tally.Shares {
 
 // rateLimit implements tally.Config.RateLimit.
 func rateLimit(err error) (wait time.Duration, cause error) {
-	var limit *LimitError
-	if errors.As(err, &limit) && limit.Limit == LimitWriteRate {
+	if limit, ok := errors.AsType[*LimitError](err); ok && limit.Limit == LimitWriteRate {
 		return limit.RetryAfter, limit
 	}
 	return 0, nil

@@ -67,8 +67,7 @@ func TestKeyAllYieldsUndecodableValues(t *testing.T) {
 		for suffix, info := range key.ReadFamily(b) {
 			got = append(got, fmt.Sprintf("%s=%s", suffix, info.Value))
 			raw := string(info.Info.Value)
-			var bad *gossip.DecodeError
-			if errors.As(info.Err, &bad) != (raw != "old") {
+			if bad, ok := errors.AsType[*gossip.DecodeError](info.Err); ok != (raw != "old") {
 				t.Errorf("%s is %q with error %v", suffix, raw, info.Err)
 			} else if bad != nil && (bad.Key != "f:"+suffix || bad.NodeID != 1) {
 				t.Errorf("the error of f:%s is of %q and node %d", suffix, bad.Key, bad.NodeID)

@@ -92,8 +92,7 @@ func TestKeyReturnsDecodeError(t *testing.T) {
 			mustAdd(t, a, "load:1", tt.val)
 			pass(time.Second)
 			err := maps.Collect(key.ReadFamily(b))["1"].Err
-			var bad *gossip.DecodeError
-			if !errors.As(err, &bad) || bad.Key != "load:1" || bad.NodeID != 1 || tt.want != nil &&
+			if bad, ok := errors.AsType[*gossip.DecodeError](err); !ok || bad.Key != "load:1" || bad.NodeID != 1 || tt.want != nil &&
 				!errors.Is(err, tt.want) {
 				t.Errorf("ReadFamily with %q = %v, want a DecodeError of load and node 1 that wraps %v",
 					tt.val, err, tt.want)
@@ -123,8 +122,7 @@ func TestKeyReturnsEncodeError(t *testing.T) {
 				text: `encode "f:1": gossip: too large: 3 bytes exceed MaxSize (2)`},
 		} {
 			err := tt.key.For("1").Put(t.Context(), g, "old", nil)
-			var bad *gossip.EncodeError
-			if !errors.As(err, &bad) || bad.Key != "f:1" || !errors.Is(err, tt.want) || err.Error() != tt.text {
+			if bad, ok := errors.AsType[*gossip.EncodeError](err); !ok || bad.Key != "f:1" || !errors.Is(err, tt.want) || err.Error() != tt.text {
 				t.Errorf("Put = %v, want an EncodeError with text %q", err, tt.text)
 			}
 			wantInfo(t, g, "f:1", "")

@@ -74,7 +74,7 @@ func TestSameFailure(t *testing.T) {
 		cmd.Dir = t.TempDir() // for saved failures
 		cmd.Env = append(os.Environ(), ordersEnv+"=1", "GOMAXPROCS="+c.procs, "GOSSIPTEST_SHRINK=10m")
 		out, err := cmd.Output()
-		if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != 1 {
+		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 {
 			t.Fatalf("child %d: %v, want exit status 1:\n%s", i+1, err, out)
 		}
 		t.Logf("child %d: %v of processor time", i+1, cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime())

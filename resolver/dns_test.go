@@ -77,7 +77,7 @@ func TestDNS(t *testing.T) {
 			wantSet(t, r, named("db.test", "10.0.0.3:7946")...)
 			names.Set("db.test")
 			err := wantError(t, r, "db.test", "no such host")
-			if d := new(net.DNSError); !errors.As(err, &d) || !d.IsNotFound {
+			if d, ok := errors.AsType[*net.DNSError](err); !ok || !d.IsNotFound {
 				t.Errorf("the error of a name that does not exist is %#v, want a DNSError with IsNotFound", err)
 			}
 		})

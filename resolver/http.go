@@ -158,7 +158,7 @@ func get(ctx context.Context, client *http.Client, u *url.URL, opts *Options) (l
 	request.Close = true
 	request.Header.Set("Accept", "text/plain, application/json")
 	response, err := client.Do(request)
-	if failed := new(url.Error); errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
 		return list{}, failed.Err // drop the url.Error, because the caller adds the URL
 	} else if err != nil {
 		return list{}, err

@@ -33,7 +33,7 @@ func TestLookupError(t *testing.T) {
 	} {
 		addrs, err := parse(t, c.spec).Resolve(t.Context())
 		var got []string
-		if failed := new(resolver.LookupError); errors.As(err, &failed) {
+		if failed, ok := errors.AsType[*resolver.LookupError](err); ok {
 			for _, a := range failed.Addrs {
 				if a != transport.MakeAddr("tcp", a.String()) {
 					t.Errorf("%s: address %#v, want one of TCP without a server name", c.spec, a)

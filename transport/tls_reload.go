@@ -76,7 +76,7 @@ func (l *tlsFiles) verify(pair *tls.Certificate) error {
 		return nil
 	}
 	cert, advice := l.node.paths[0], ""
-	if errors.As(err, new(x509.UnknownAuthorityError)) {
+	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
 		advice = fmt.Sprintf(": append its CA certificate to %s, or its intermediate certificate to %s",
 			l.cas.paths[0], cert)
 	}

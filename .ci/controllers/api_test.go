@@ -122,8 +122,8 @@ func (e *statusError) Error() string { return fmt.Sprintf("status %d: %s", e.cod
 
 // hasStatus reports whether err is a response with one of the given status codes.
 func hasStatus(err error, codes ...int) bool {
-	var e *statusError
-	return errors.As(err, &e) && slices.Contains(codes, e.code)
+	e, ok := errors.AsType[*statusError](err)
+	return ok && slices.Contains(codes, e.code)
 }
 
 // fetch sends a request, and returns the body of a successful response.

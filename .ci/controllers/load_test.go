@@ -67,7 +67,7 @@ func (l *load) send(n int) {
 		return
 	}
 	l.failures = append(l.failures, fmt.Errorf("write %d through %s: %w", n, to.Metadata.Name, err))
-	if op := (*net.OpError)(nil); !errors.As(err, &op) || op.Op != "dial" {
+	if op, ok := errors.AsType[*net.OpError](err); !ok || op.Op != "dial" {
 		l.inDoubt++
 	}
 }

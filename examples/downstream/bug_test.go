@@ -75,7 +75,7 @@ func withBug(t *testing.T, test string, env ...string) string {
 	clean := slices.DeleteFunc(os.Environ(), func(kv string) bool { return strings.HasPrefix(kv, "GOSSIPTEST_") })
 	cmd.Env = append(append(clean, "GOSSIPTEST_SHRINK=4m"), env...) // On a busy machine, shrinking may need more than the default 20 s.
 	out, err := cmd.CombinedOutput()
-	if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) {
+	if _, ok := errors.AsType[*exec.ExitError](err); !ok {
 		t.Fatalf("go test -tags historicalbug -run %s: %v, want a failure\n%s", test, err, out)
 	}
 	return string(out)

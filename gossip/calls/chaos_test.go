@@ -120,7 +120,7 @@ func TestChaos(t *testing.T) {
 							break
 						}
 					}
-					if err := (*calls.QueryError)(nil); errors.As(q.Wait(), &err) {
+					if err, ok := errors.AsType[*calls.QueryError](q.Wait()); ok {
 						for _, e := range err.Missing {
 							t.To = e.NodeID
 							l.record(t, e)

@@ -92,11 +92,10 @@ func (e *Error) Unwrap() error { return e.Err }
 // If err wraps no [*Error], as may happen with a mock, MayHaveRun returns false for the errors of this package that
 // always rule out a run, such as [ErrNoHandler].
 func MayHaveRun(err error) bool {
-	var e *Error
-	switch {
-	case errors.As(err, new(*QueryError)):
+	if _, ok := errors.AsType[*QueryError](err); ok {
 		return true
-	case errors.As(err, &e):
+	}
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.MayHaveRun
 	}
 	notRun := []error{ErrUnknownMember, ErrUnsupported, ErrNoHandler, ErrBusy, ErrBadRequest, ErrDraining}

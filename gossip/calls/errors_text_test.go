@@ -28,8 +28,8 @@ func TestTextFromMemberIsEscaped(t *testing.T) {
 		s.RunFor(time.Second)
 
 		_, err := failing.Call(s.Context(), caller, 2, "")
-		var handler *calls.HandlerError
-		if !errors.As(err, &handler) || handler.Text != rawText {
+		handler, ok := errors.AsType[*calls.HandlerError](err)
+		if !ok || handler.Text != rawText {
 			s.Fatalf("error = %q, want a HandlerError with the original text", err)
 		}
 		_, badRequest := calls.NewMethod("rejecting", text, text, nil).Call(s.Context(), caller, 2, "")

@@ -100,8 +100,8 @@ func ExampleQuery_Wait() {
 
 	reload := calls.NewMethod("config.reload", gossip.Bytes(), gossip.Bytes(), nil)
 	others := &calls.QueryOptions{Filter: func(m members.Member) bool { return m.NodeID != node.GetNodeID() }}
-	var incomplete *calls.QueryError
-	if err := reload.Query(ctx, node, nil, others).Wait(); errors.As(err, &incomplete) {
+	err := reload.Query(ctx, node, nil, others).Wait()
+	if incomplete, ok := errors.AsType[*calls.QueryError](err); ok {
 		for _, missing := range incomplete.Missing {
 			fmt.Println(missing.Name, missing.Err)
 		}

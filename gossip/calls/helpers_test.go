@@ -80,8 +80,7 @@ func wantError(s interface {
 	Errorf(string, ...any)
 }, err, cause error, mayHaveRun bool) {
 	s.Helper()
-	var e *calls.Error
-	if !errors.As(err, &e) || !errors.Is(err, cause) || e.MayHaveRun != mayHaveRun ||
+	if e, ok := errors.AsType[*calls.Error](err); !ok || !errors.Is(err, cause) || e.MayHaveRun != mayHaveRun ||
 		calls.MayHaveRun(err) != mayHaveRun {
 		s.Errorf("error = %v, want a *calls.Error that wraps %q, with MayHaveRun %t", err, cause, mayHaveRun)
 	}

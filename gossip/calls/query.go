@@ -126,7 +126,7 @@ func (m Method[Req, Resp]) ask(
 	}()
 	var missing []*Error
 	miss := func(member members.Member, mayHaveRun bool, err error) {
-		if e := (*Error)(nil); errors.As(err, &e) {
+		if e, ok := errors.AsType[*Error](err); ok {
 			err = e.Err
 		}
 		missing = append(missing,

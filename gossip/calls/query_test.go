@@ -54,8 +54,8 @@ func (q *slowMembers) Call(ctx context.Context, to gossip.NodeID, _ string, requ
 
 // missing formats the members that err lists, with a question mark after those whose handler may have run.
 func missing(err error) string {
-	var q *calls.QueryError
-	if !errors.As(err, &q) {
+	q, ok := errors.AsType[*calls.QueryError](err)
+	if !ok {
 		return fmt.Sprint(err)
 	}
 	var b strings.Builder

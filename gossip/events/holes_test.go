@@ -130,7 +130,7 @@ func TestGapsNameTheSender(t *testing.T) {
 		r.want("missed 1", "2", "undecodable 1")
 		for _, e := range r.got {
 			_, err := e.Value()
-			if gap := new(events.Gap); errors.As(err, &gap) && gap.SenderName != "web-1" {
+			if gap, ok := errors.AsType[*events.Gap](err); ok && gap.SenderName != "web-1" {
 				s.Errorf("SenderName of the gap %q is %q, want web-1", gap, gap.SenderName)
 			}
 		}

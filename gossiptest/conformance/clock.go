@@ -96,7 +96,7 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 				synctest.Wait()
 			}
 			result = c.try(ct, bubbleTimeout)
-			if hang := (*hangError)(nil); errors.As(result.err, &hang) {
+			if hang, ok := errors.AsType[*hangError](result.err); ok {
 				hang.summary = fmt.Sprintf("%s: hangs: its goroutines are deadlocked\nrule: %s", c.Name, ct.cited())
 			}
 			if result.err != nil {

@@ -36,7 +36,7 @@ func TestCutDuringDial(t *testing.T) {
 		}
 		cutConnections(earlier)
 		c.Close()
-		if timeout := net.Error(nil); errors.As(<-dialed, &timeout) && timeout.Timeout() {
+		if timeout, ok := errors.AsType[net.Error](<-dialed); ok && timeout.Timeout() {
 			t.Fatalf("the dial did not notice the cut: %v", timeout)
 		}
 	}

@@ -49,7 +49,7 @@ func tryAtomic(ctx context.Context, tr *storeTrial) {
 		return nil
 	}
 	err := concurrently(write, write, read, read)
-	if errors.As(err, new(failedCallError)) {
+	if _, ok := errors.AsType[failedCallError](err); ok {
 		tr.cite(concurrentRule)
 	}
 	tr.must(err)

@@ -77,7 +77,7 @@ func keySet(keys []string) map[string]bool {
 
 // mustList is like mustAfter for a check of List, but quotes listOmitsRule for a key that is not in the store.
 func (tr *storeTrial) mustList(circumstances string, err error) {
-	if errors.As(err, new(extraKeyError)) {
+	if _, ok := errors.AsType[extraKeyError](err); ok {
 		tr.cite(listOmitsRule)
 	}
 	tr.mustAfter(circumstances, err)
@@ -265,7 +265,7 @@ func (tr *storeTrial) listBesideWrites(ctx context.Context, keys []string) {
 			return nil
 		})
 	tr.cite(listIncludesRule)
-	if errors.As(err, new(failedCallError)) {
+	if _, ok := errors.AsType[failedCallError](err); ok {
 		tr.cite(concurrentRule)
 	}
 	tr.mustList(what, err)

@@ -89,7 +89,7 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time
 				}
 			}
 			result := run(t, c)
-			if hang := (*hangError)(nil); errors.As(result.err, &hang) {
+			if hang, ok := errors.AsType[*hangError](result.err); ok {
 				if *timeout != given {
 					hang.summary += "\nthe time limit was shortened because of go test -timeout"
 				}

@@ -319,7 +319,7 @@ func (tr *transportTrial) watchRefusals(ts []transport.Transport) {
 	for i, t := range ts {
 		if r, ok := plugin.As[transport.Refuser](t); ok {
 			r.OnRefused(func(from transport.Addr, err error) {
-				if notice := (*plugin.Notice)(nil); errors.As(err, &notice) {
+				if notice, ok := errors.AsType[*plugin.Notice](err); ok {
 					if notice.Err != nil {
 						tr.notices.LoadOrStore(notice.Text, fmt.Sprintf("transport %d reported: %v", i, notice))
 					}
@@ -346,7 +346,7 @@ func (tr *transportTrial) addRefusal(err error) error {
 	if err == nil || len(lines) == 0 {
 		return err
 	}
-	if hang := (*hangError)(nil); errors.As(err, &hang) {
+	if hang, ok := errors.AsType[*hangError](err); ok {
 		hang.summary += "\n" + strings.Join(lines, "\n")
 		return err
 	}

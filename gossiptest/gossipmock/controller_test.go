@@ -175,7 +175,7 @@ func TestUnexpectedCallEndsTest(t *testing.T) {
 			cmd.Env = append(os.Environ(), child+"="+name, "GOSSIPTEST_SAVE=0", "GOSSIPTEST_RUNS=1")
 			out, err := cmd.CombinedOutput()
 			text := string(out)
-			if exit := (*exec.ExitError)(nil); !errors.As(err, &exit) || exit.ExitCode() != c.code {
+			if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != c.code {
 				t.Errorf("the process ends with %v, want status %d", err, c.code)
 			}
 			report := advanceNotice.ReplaceAllString(text, "")

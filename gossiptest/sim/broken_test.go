@@ -196,8 +196,8 @@ func TestBrokenRestore(t *testing.T) {
 				return b
 			})
 			_, err = search.RunOn(network, s)
-			var v *check.Violation
-			if tt.rule == 0 && err != nil || tt.rule != 0 && (!errors.As(err, &v) || v.Rule != tt.rule || !strings.Contains(v.Text, tt.text)) {
+			v, ok := errors.AsType[*check.Violation](err)
+			if tt.rule == 0 && err != nil || tt.rule != 0 && (!ok || v.Rule != tt.rule || !strings.Contains(v.Text, tt.text)) {
 				t.Errorf("the run ended with %v, want a violation of %v that says %q", err, tt.rule, tt.text)
 			}
 		})
@@ -348,8 +348,7 @@ func TestBrokenCores(t *testing.T) {
 				}
 				return
 			}
-			var v *check.Violation
-			if !errors.As(err, &v) || v.Rule != tt.rule || !strings.Contains(v.Text, tt.text) {
+			if v, ok := errors.AsType[*check.Violation](err); !ok || v.Rule != tt.rule || !strings.Contains(v.Text, tt.text) {
 				t.Errorf("the run ended with %v, want a violation of %v that says %q", err, tt.rule, tt.text)
 			}
 		})

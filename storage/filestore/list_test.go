@@ -83,8 +83,7 @@ func TestListWithDamagedFiles(t *testing.T) {
 
 			wantList(t, s, "gossip.", "gossip.a")
 			keys, err := s.List(t.Context(), "")
-			var damage *filestore.DamagedError
-			if !errors.As(err, &damage) || keys != nil || damage.File != hashedFile(t, dir) {
+			if damage, ok := errors.AsType[*filestore.DamagedError](err); !ok || keys != nil || damage.File != hashedFile(t, dir) {
 				t.Errorf("List = %q, %v, want only an error that names the file with an unknown key", keys, err)
 			}
 			if _, err := s.Get(t.Context(), "B"); !errors.Is(err, storage.ErrDamaged) {

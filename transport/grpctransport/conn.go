@@ -100,8 +100,7 @@ func (e *dialError) Error() string { return e.cause.Error() }
 
 func (e *dialError) Unwrap() []error {
 	errs := []error{e.status, e.cause}
-	var certificate *tls.CertificateVerificationError
-	if errors.As(e.cause, &certificate) || endpoint.IsAlert(e.cause) {
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](e.cause); ok || endpoint.IsAlert(e.cause) {
 		errs = append(errs, transport.ErrUnauthorized)
 	}
 	return errs

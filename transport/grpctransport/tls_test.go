@@ -201,7 +201,7 @@ func TestDialNamesCause(t *testing.T) {
 	n := listen(t, secured(t, testca.New(t), "node"))
 	stranger := listen(t, secured(t, testca.New(t), "stranger"))
 	_, err := stranger.Dial(t.Context(), n.Addr())
-	if bad := new(tls.CertificateVerificationError); !errors.As(err, &bad) || status.Code(err) != codes.Unavailable {
+	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); !ok || status.Code(err) != codes.Unavailable {
 		t.Errorf("bad certificate: %v, want an error of TLS and of gRPC", err)
 	}
 	nobody := refused(t)

@@ -39,8 +39,8 @@ func (c *cluster) query(released, current string, step func(string, ...any)) err
 	}
 
 	err = calls.NewMethod("ping", gossip.Bytes(), gossip.Bytes(), nil).Query(c.ctx, e, nil, nil).Wait()
-	var q *calls.QueryError
-	if !errors.As(err, &q) || len(q.Missing) != 3 || e.Stats().Dials != 2 ||
+	q, ok := errors.AsType[*calls.QueryError](err)
+	if !ok || len(q.Missing) != 3 || e.Stats().Dials != 2 ||
 		!errors.Is(q.Missing[0], calls.ErrNoHandler) || !errors.Is(q.Missing[1], calls.ErrNoHandler) {
 		return fmt.Errorf("the query took %d dials and returned: %v", e.Stats().Dials, err)
 	}

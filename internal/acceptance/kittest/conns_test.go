@@ -265,7 +265,7 @@ func TestConnBehavior(t *testing.T) {
 			p.readEnd(p.far, net.ErrClosed, 0)
 			p.readEnd(p.near, io.EOF, 10*ms)
 			_, err := p.hosts.Host(0).Dial(p.Context(), p.hosts.Host(1).Transport().Addr())
-			if op := (*net.OpError)(nil); !errors.As(err, &op) {
+			if _, ok := errors.AsType[*net.OpError](err); !ok {
 				t.Errorf("Dial of a host that is down: %v, want a net.OpError", err)
 			}
 		},

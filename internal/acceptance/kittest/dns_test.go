@@ -18,8 +18,7 @@ func TestLookups(t *testing.T) {
 			if want != "" && !slices.Equal(got, []string{want}) {
 				s.Errorf("%s is at %q, %v, want %s", name, got, err, want)
 			}
-			var missing *net.DNSError
-			if want == "" && (!errors.As(err, &missing) || !missing.IsNotFound) {
+			if missing, ok := errors.AsType[*net.DNSError](err); want == "" && (!ok || !missing.IsNotFound) {
 				s.Errorf("%s is at %q, %v, want no such host", name, got, err)
 			}
 		}

@@ -281,7 +281,7 @@ func TestJoinErrors(t *testing.T) {
 				}
 				_, err := g.Join(ctx, addrOf(to))
 				refuser := ""
-				if refused := new(gossip.RefusedError); errors.As(err, &refused) {
+				if refused, ok := errors.AsType[*gossip.RefusedError](err); ok {
 					refuser = map[bool]string{true: "peer", false: "self"}[refused.ByPeer]
 				}
 				if !errors.Is(err, tt.want) || refuser != tt.refuser {

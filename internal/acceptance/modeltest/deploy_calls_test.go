@@ -93,7 +93,7 @@ func (f *fleet) query(p *pod, r *rand.Rand) {
 		}
 		return query.Wait()
 	})
-	if incomplete := new(calls.QueryError); errors.As(err, &incomplete) {
+	if incomplete, ok := errors.AsType[*calls.QueryError](err); ok {
 		for _, missing := range incomplete.Missing {
 			asked[missing.NodeID] = missing
 		}

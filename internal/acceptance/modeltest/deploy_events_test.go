@@ -133,7 +133,7 @@ func (f *fleet) deliver(p *pod, e events.Event[[]byte]) {
 	}
 	s := in.streams[id]
 	payload, err := e.Value()
-	if gap := new(events.Gap); errors.As(err, &gap) {
+	if gap, ok := errors.AsType[*events.Gap](err); ok {
 		f.checkGap(p, e, gap)
 		if gap.Count > 0 && e.Seq != s.next && !s.vague {
 			f.violate(p, "event-order: %v got a gap at number %d, want %d: %v", p, e.Seq, s.next, gap)

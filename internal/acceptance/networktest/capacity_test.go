@@ -221,9 +221,8 @@ func TestSmallMemberJoinsALargeCluster(t *testing.T) {
 				}
 				t.RunFor(time.Minute)
 				wantCount(t, d.running(), "tick:", n)
-				var refused *gossip.LimitError
 				err := late.Put(t.Context(), "large", make([]byte, limit), nil)
-				if !errors.As(err, &refused) || refused.NodeID != small.GetNodeID() {
+				if refused, ok := errors.AsType[*gossip.LimitError](err); !ok || refused.NodeID != small.GetNodeID() {
 					t.Errorf("a write above the small member's limit returns %v, want a LimitError that names it", err)
 				}
 			})

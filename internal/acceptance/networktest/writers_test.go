@@ -18,8 +18,8 @@ import (
 // limitError returns the *gossip.LimitError in err, and fails the test unless it is a final refusal for that limit.
 func limitError(t *gossiptest.Sim, err error, limit string) *gossip.LimitError {
 	t.Helper()
-	var e *gossip.LimitError
-	if !errors.As(err, &e) || !errors.Is(err, gossip.ErrLimit) || e.Limit != limit || e.RetryAfter != 0 ||
+	e, ok := errors.AsType[*gossip.LimitError](err)
+	if !ok || !errors.Is(err, gossip.ErrLimit) || e.Limit != limit || e.RetryAfter != 0 ||
 		!strings.Contains(err.Error(), limit) || e.Used+e.Need <= e.Max {
 		t.Fatalf("error is %v, want a refusal because of %s", err, limit)
 	}

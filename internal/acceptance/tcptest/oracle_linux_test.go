@@ -37,7 +37,7 @@ type tcpConn interface {
 func (p *probe) say(what string, v any, err error) {
 	kind := fmt.Sprint(err)
 	for _, e := range []error{syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EPIPE, net.ErrClosed, os.ErrDeadlineExceeded} {
-		if op := new(net.OpError); errors.Is(err, e) && errors.As(err, &op) {
+		if op, ok := errors.AsType[*net.OpError](err); ok && errors.Is(err, e) {
 			kind = fmt.Sprint(op.Op, " ", op.Net, ": ", e, ", timeout ", op.Timeout())
 		}
 	}

@@ -272,7 +272,7 @@ func TestQueryAccountsForEachMember(t *testing.T) {
 					r.want(member.NodeID == id, "the answer of node %d is attributed to node %d", id, member.NodeID)
 					seen[id]++
 				}
-				if failure := new(calls.QueryError); errors.As(q.Wait(), &failure) {
+				if failure, ok := errors.AsType[*calls.QueryError](q.Wait()); ok {
 					for _, missing := range failure.Missing {
 						seen[missing.NodeID]++
 					}

@@ -53,7 +53,7 @@ func TestEventsArriveInOrderOrAsGaps(t *testing.T) {
 						for e := range all {
 							r.want(e.Seq == count+1, "event or gap %d follows event %d", e.Seq, count)
 							value, err := e.Value()
-							if gap := new(events.Gap); errors.As(err, &gap) {
+							if gap, ok := errors.AsType[*events.Gap](err); ok {
 								r.want(isLate && capacity < int(each) && gap.Count > 0, "unexpected gap: %v", gap)
 								count += gap.Count
 							} else {

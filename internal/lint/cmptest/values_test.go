@@ -310,9 +310,9 @@ var withErrors = map[string]func(t *testing.T) any{
 		return nil
 	},
 	"gossip.RefusedEntry.Err": func(t *testing.T) any {
-		var refusal *gossip.BulkError
 		err := gossiptest.NewNode(t, nil).AddInfos(t.Context(), maps.All(map[string]gossip.Info{"": {}}))
-		if !errors.As(err, &refusal) {
+		refusal, ok := errors.AsType[*gossip.BulkError](err)
+		if !ok {
 			t.Fatalf("AddInfos() = %v, want a BulkError", err)
 		}
 		return refusal.Refused[0]

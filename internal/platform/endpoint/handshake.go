@@ -21,9 +21,9 @@ func (e handshakeError) Unwrap() error { return e.error }
 // unchanged if the connection has broken or timed out. The mark is needed because many errors of package tls, and those of
 // an application's VerifyConnection function, have no type of their own.
 func MarkHandshake(err error) error {
-	var op *net.OpError
+	op, ok := errors.AsType[*net.OpError](err)
 	switch {
-	case errors.As(err, &op) && (op.Op == "local error" || op.Op == "remote error"): // an alert, in either direction
+	case ok && (op.Op == "local error" || op.Op == "remote error"): // an alert, in either direction
 		return handshakeError{err}
 	case IsDisconnect(err), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, context.Canceled), errors.As(err, new(net.Error)):
 		return err
@@ -40,6 +40,6 @@ func FailedInTLS(err error) bool {
 
 // IsAlert reports whether err is a TLS alert that the peer has sent.
 func IsAlert(err error) bool {
-	var alert *net.OpError
-	return errors.As(err, &alert) && alert.Op == "remote error"
+	alert, ok := errors.AsType[*net.OpError](err)
+	return ok && alert.Op == "remote error"
 }

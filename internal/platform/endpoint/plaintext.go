@@ -39,6 +39,6 @@ func (c *sniffedConn) Read(b []byte) (int, error) {
 // something other than TLS. That is the only reason to dial again in plaintext. A timeout or a reset is not, because a
 // peer that is merely slow or restarting would get a plaintext link that stays open.
 func AnsweredInPlaintext(err error) bool {
-	var record tls.RecordHeaderError
-	return errors.As(err, &record) && record.Conn != nil // package tls sets Conn only for the first record
+	record, ok := errors.AsType[tls.RecordHeaderError](err)
+	return ok && record.Conn != nil // package tls sets Conn only for the first record
 }

@@ -143,8 +143,8 @@ func ExplainDial(err error, accepting, dialing *tls.Config) error {
 // IsRejection reports whether err is a TLS alert by which the peer rejects this node's certificate. It has to match
 // the error's text, because package tls does not export the type of these alerts.
 func IsRejection(err error) bool {
-	var alert *net.OpError
-	return errors.As(err, &alert) && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate")
+	alert, ok := errors.AsType[*net.OpError](err)
+	return ok && alert.Op == "remote error" && strings.Contains(alert.Error(), "certificate")
 }
 
 // Identities returns the names in the peer's verified certificate: its URIs if it has any, otherwise its common

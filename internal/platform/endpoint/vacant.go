@@ -18,8 +18,8 @@ func IsVacant(network, address string, err error) bool {
 		return true
 	}
 	// The name localhost resolves to ::1 even on a machine without IPv6, where the dial fails in one of several ways.
-	var failed *net.OpError
-	return strings.HasPrefix(address, "[::1]:") && errors.As(err, &failed) && failed.Op == "dial" && system.HasErrno(err) &&
+	failed, ok := errors.AsType[*net.OpError](err)
+	return strings.HasPrefix(address, "[::1]:") && ok && failed.Op == "dial" && system.HasErrno(err) &&
 		!failed.Timeout() && !failed.Temporary()
 }
 

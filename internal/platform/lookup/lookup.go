@@ -222,7 +222,7 @@ func query[T any](
 func MostSerious(errs []error) error {
 	var missing error
 	for _, err := range errs {
-		if d := new(net.DNSError); err != nil && (!errors.As(err, &d) || !d.IsNotFound) {
+		if d, ok := errors.AsType[*net.DNSError](err); err != nil && (!ok || !d.IsNotFound) {
 			return err
 		}
 		missing = cmp.Or(missing, err)

@@ -39,8 +39,7 @@ var windowsErrors = map[syscall.Errno]error{
 // SocketError makes errors.Is work with portable constants, such as syscall.EADDRINUSE, on Windows. If err has a
 // known Winsock error code, the result wraps both err and the portable constant. Otherwise SocketError returns err.
 func SocketError(err error) error {
-	var errno syscall.Errno
-	if errors.As(err, &errno) && windowsErrors[errno] != nil {
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && windowsErrors[errno] != nil {
 		return fmt.Errorf("%w: %w", err, windowsErrors[errno])
 	}
 	return err

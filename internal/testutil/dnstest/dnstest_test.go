@@ -53,7 +53,7 @@ func TestServer(t *testing.T) {
 	missing := func(name string) {
 		t.Helper()
 		got, err := net.DefaultResolver.LookupHost(t.Context(), name)
-		if d := new(net.DNSError); !errors.As(err, &d) || !d.IsNotFound {
+		if d, ok := errors.AsType[*net.DNSError](err); !ok || !d.IsNotFound {
 			t.Errorf("LookupHost(%q) = %v, %v, want that there is no such host", name, got, err)
 		}
 	}

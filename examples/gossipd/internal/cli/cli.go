@@ -146,7 +146,7 @@ A size without a unit is in bytes. All units are binary: 1M, 1MB and 1MiB are ea
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 			err := d.Run(cmd.Context(), *address, cmd.ErrOrStderr())
 			// A malformed address will not become valid on a retry, so report a configuration error.
-			if errors.As(err, new(*net.AddrError)) {
+			if _, ok := errors.AsType[*net.AddrError](err); ok {
 				err = config.Error{Err: err}
 			}
 			return err

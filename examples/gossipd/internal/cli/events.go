@@ -134,8 +134,8 @@ func (c *client) subscribe(ctx context.Context, query url.Values, position strin
 		return get()
 	}
 	resp, err := c.call(ctx, http.MethodPost, "/v1/watch-events", query, strings.NewReader(position))
-	var refusal responseError
-	if errors.Is(err, errNoRoute) || errors.As(err, &refusal) && refusal.isProxy { // a proxy may allow only GET
+	refusal, isRefused := errors.AsType[responseError](err)
+	if errors.Is(err, errNoRoute) || isRefused && refusal.isProxy { // a proxy may allow only GET
 		return get()
 	}
 	return resp, err

@@ -92,9 +92,9 @@ func (c *client) hold(cmd *cobra.Command, query url.Values, value []byte, reconn
 			wasHeld, reported = true, ""
 			err = cmp.Or(decodeAll(resp, func(h api.Hold) error { return output(cmd, c, h, printHold) }), errStopped)
 		}
-		var refusal responseError
+		refusal, isRefused := errors.AsType[responseError](err)
 		isTemporary := errors.Is(err, errStopped) || errors.Is(err, errNoResponse) ||
-			errors.As(err, &refusal) && refusal.status == http.StatusServiceUnavailable
+			isRefused && refusal.status == http.StatusServiceUnavailable
 		switch {
 		case ctx.Err() != nil:
 			return nil

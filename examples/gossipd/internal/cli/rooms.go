@@ -85,9 +85,9 @@ func (c *client) watchRooms(cmd *cobra.Command, query url.Values, reconnect bool
 			err = decodeAll(resp, f.apply)
 		}
 
-		var refusal responseError
+		refusal, isRefused := errors.AsType[responseError](err)
 		isTemporary := err == nil || errors.Is(err, errStopped) || errors.Is(err, errNoResponse) ||
-			errors.As(err, &refusal) && refusal.status == http.StatusServiceUnavailable
+			isRefused && refusal.status == http.StatusServiceUnavailable
 		if ctx.Err() != nil || !reconnect || !wasConnected || !isTemporary {
 			return endOfStream(cmd, err)
 		}

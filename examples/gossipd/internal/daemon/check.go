@@ -173,7 +173,7 @@ func tryListen(address string) (net.Listener, error) {
 	}
 	l, err := transport.Listen(near)
 	if err != nil {
-		if failed := new(net.OpError); errors.As(err, &failed) {
+		if failed, ok := errors.AsType[*net.OpError](err); ok {
 			tried := failed.Error()
 			failed.Addr = wanted
 			err = rewordedError{err, strings.Replace(err.Error(), tried, failed.Error(), 1)}

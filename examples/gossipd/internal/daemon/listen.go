@@ -89,9 +89,9 @@ func (d *Daemon) listenMetrics(listen listenFunc) (net.Listener, error) {
 // listenError adds advice to an error from listening on the address given by flag. It returns a [config.Error] only
 // if a retry cannot succeed.
 func listenError(flag string, err error) error {
-	var address *net.OpError
-	var name *net.DNSError
-	isFile := errors.As(err, &address) && address.Net == "unix"
+	address, ok := errors.AsType[*net.OpError](err)
+	name, isDNS := errors.AsType[*net.DNSError](err)
+	isFile := ok && address.Net == "unix"
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%w: choose another %s address, or stop the program that is using this one", err, flag)
@@ -107,7 +107,7 @@ func listenError(flag string, err error) error {
 	case errors.As(err, new(*net.AddrError)):
 		err = fmt.Errorf("%w: check %s: use HOST:PORT or :PORT", err, flag)
 	case errors.Is(err, syscall.EINVAL),
-		errors.As(err, &name) && strings.HasPrefix(name.Name, "tcp/"): // unknown service name in place of a port number
+		isDNS && strings.HasPrefix(name.Name, "tcp/"): // unknown service name in place of a port number
 		err = fmt.Errorf("%w: check %s", err, flag)
 	default:
 		return fmt.Errorf("%w: check %s", err, flag)

@@ -149,7 +149,7 @@ func (d *Daemon) tryStore() error {
 			return os.Remove(trial)
 		}
 	}
-	if failed := new(fs.PathError); errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*fs.PathError](err); ok {
 		err = failed.Err
 	}
 	return d.storeError(fmt.Errorf("open store in %s: %w", d.Store, err))

@@ -115,7 +115,7 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 			shown.Position = e.Position.String()
 		}
 		payload, err := e.Value()
-		if gap := new(events.Gap); errors.As(err, &gap) {
+		if gap, ok := errors.AsType[*events.Gap](err); ok {
 			shown.Event, shown.Missed, shown.Node = api.Gap, gap.Count, cmp.Or(gap.SenderName, shown.Node)
 			shown.Reason = strings.ReplaceAll(gap.Reason.String(), " ", "_")
 			return shown, true
