@@ -88,7 +88,7 @@ var (
 
 	// ErrTooFewPeers means that too few nodes have confirmed a write, which may still take effect. It is returned
 	// for [WriteOptions.Replicas] and [WriteOptions.Repair], and by [Gossip.Shutdown] and every other way to stop
-	// a node if no member has confirmed its last writes.
+	// a node if no member has confirmed the writes that it has made or received.
 	ErrTooFewPeers = errors.New("gossip: too few peers")
 
 	// ErrOtherCluster means that a peer's cluster ID, or a value written under [KeyClusterID], differs from this
