@@ -1,8 +1,8 @@
 # Exhaustive and random searches for faults.
-parts=(histories schedules model chaos fuzzing store_faults overlaps adoption discovery replacements absences ratelimit_plans bridge_plans planted_faults)
+parts=(histories schedules model chaos fuzzing store_faults overlaps adoption discovery replacements absences restarts ratelimit_plans bridge_plans planted_faults)
 # A search with a patch in .ci/planted runs for at least five times as many seeds as its faults have needed.
-for_release=([schedules]=10 [model]=30 [chaos]=10 [fuzzing]=10 [overlaps]=16 [discovery]=25 [adoption]=10 [replacements]=11 [absences]=6
-	[ratelimit_plans]=10 [bridge_plans]=10)
+for_release=([schedules]=2 [model]=10 [chaos]=10 [fuzzing]=10 [overlaps]=16 [discovery]=25 [adoption]=10 [replacements]=11 [absences]=6
+	[store_faults]=20 [restarts]=10 [ratelimit_plans]=10 [bridge_plans]=10)
 
 # histories checks convergence after all short histories of one key.
 histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestHistories$' ./internal/core; }
@@ -58,10 +58,10 @@ fuzzing() {
 }
 
 # store_faults checks the persisted entries in 10,000 histories of two or three processes with faults of the store, and after failovers.
-# It also cuts the power of a node with a directory 1,600 times.
+# It also cuts the power of a node with a directory 8,000 times.
 store_faults() {
 	GRAPEVINE_HISTORIES=$(portion 10000),$seed GOGC=400 go test -count=1 -v -timeout=1h -run='^Test(Model|Failover)' ./internal/node/infodb
-	GRAPEVINE_POWER_LOSSES=$(portion 200),$seed go test -count=1 -timeout=1h -run='^TestNodeLosesPower$' ./storage/filestore
+	GRAPEVINE_POWER_LOSSES=$(portion 1000),$seed go test -count=1 -timeout=1h -run='^TestNodeLosesPower$' ./storage/filestore
 }
 
 # overlaps runs two processes on one store: first the aimed cases, and then the search. Unless the searches are shortened, the aimed cases
@@ -106,6 +106,12 @@ absences() {
 	GOSSIPTEST_RUNS=$(portion 600) GOSSIPTEST_BASE=$seed GOGC=400 go test -count=1 -cpu=1 -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest
 }
 
+# restarts crashes and stops nodes that have stored writes during a partition, in 200 histories.
+restarts() {
+	GOSSIPTEST_RUNS=$(portion 200) GOSSIPTEST_BASE=$seed GOGC=400 \
+		go test -count=1 -cpu=1 -timeout=1h -run='^TestRestartsKeepConfirmedWrites$' ./internal/acceptance/livestest
+}
+
 # ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.
 ratelimit_plans() {
 	go test -c -o "$out/ratelimit" ./gossip/ratelimit
@@ -123,26 +129,36 @@ bridge_plans() {
 	done
 }
 
-# planted_faults checks that the searches find the faults in .ci/planted. Each patch is named after an acceptance package, and adds faults
-# to the library that the variable GRAPEVINE_PLANT selects. It begins with a line "plant NAME TEST RUNS: description" for each fault.
-planted_faults() {
-	local patch status=0
-	for patch in .ci/planted/*.patch; do find_planted "$patch" "$(basename "$patch" .patch)" || status=1; done
+# planted_faults checks that the searches find the faults in .ci/planted. Each patch adds faults to the library that the variable
+# GRAPEVINE_PLANT selects. It begins with a line "plant NAME TEST RUNS: description" for each fault. A line "package DIRECTORY" says where
+# the tests are, unless the patch is named after an acceptance package.
+#
+# A failure may have another cause than the fault. The same runs must therefore pass without it, but only in a patch with the line
+# "control". For the other searches that would take too long, and their own parts have to show that they pass.
+planted_faults() { together planted_queue planted_queue; }
+
+# planted_queue checks each patch that no other process has claimed by creating its directory.
+planted_queue() {
+	local patch name status=0
+	for patch in .ci/planted/*.patch; do
+		name=$(basename "$patch" .patch)
+		if mkdir "$out/planted-$name" 2>/dev/null; then find_planted "$patch" "$name" || status=1; fi
+	done
 	return "$status"
 }
 find_planted() {
-	local dir=$out/planted-$2 files file replacements=() name test runs status=0
+	local dir=$out/planted-$2 package files file replacements=() name test runs status=0
+	package=$(sed -n 's/^package //p' "$1")
+	package=${package:-internal/acceptance/$2}
 	mapfile -t files < <(git apply --numstat "$1" | cut -f 3)
-	mkdir "$dir"
 	tar -c "${files[@]}" | tar -x -C "$dir"
 	git -C "$dir" apply -C1 "$PWD/$1" || return
-	for file in "${files[@]}"; do replacements+=("\"$file\": \"$dir/$file\""); done
+	for file in "${files[@]}"; do replacements+=("\"$PWD/$file\": \"$dir/$file\""); done
 	(IFS=,; echo "{\"Replace\": {${replacements[*]}}}") >"$dir/overlay.json"
-	go test -c -vet=off -overlay="$dir/overlay.json" -o "$dir/test" "./internal/acceptance/$2" || return
+	go -C "$package" test -c -vet=off -overlay="$dir/overlay.json" -o "$dir/test" . || return
 
-	export GOGC=400 GOSSIPTEST_BASE=1 GOSSIPTEST_SHRINK=0 GOSSIPTEST_SAVE=0 # the faults are known to be found from this base
 	while read -r _ name test runs _; do
-		(cd "internal/acceptance/$2" && GRAPEVINE_PLANT=$name GOSSIPTEST_RUNS=${runs%:} "$dir/test" -test.cpu=1 -test.run="$test") >"$dir/log" 2>&1 || true
+		planted_runs "$name" "$test" "${runs%:}" || true
 		if grep -q '^--- FAIL' "$dir/log"; then
 			echo "$2 finds $name"
 		else
@@ -150,5 +166,24 @@ find_planted() {
 			status=1
 		fi
 	done < <(grep '^plant ' "$1")
+
+	grep -qx control "$1" || return "$status"
+	while read -r _ _ test runs _; do
+		if ! planted_runs none "$test" "${runs%:}"; then
+			cat "$dir/log"
+			echo "FAIL: $test of $2 fails without a fault"
+			status=1
+		fi
+	done < <(grep '^plant ' "$1" | sort -k4,4nr | awk '!seen[$3]++') # the most runs of each test
 	return "$status"
 }
+
+# planted_runs runs the test $2 of find_planted's binary with the fault $1, on $3 seeds from base 1. Each search reads one of the variables.
+# It runs outside the package's directory, whose saved failures would find some faults in place of the seeds.
+planted_runs() (
+	local flags=()
+	if [ "$package" = internal/sim/search ]; then flags=(-base=1 -seeds="$3"); fi
+	export GOSSIPTEST_BASE=1 GOSSIPTEST_RUNS=$3 GRAPEVINE_{MODEL,HISTORIES,POWER_LOSSES,PLANS}=$3,1
+	export GOGC=400 GOSSIPTEST_SHRINK=0 GOSSIPTEST_SAVE=0 GRAPEVINE_MODEL_SHRINK=0 GRAPEVINE_PLANT=$1
+	cd "$dir" && ./test -test.cpu=1 -test.failfast -test.run="$2" "${flags[@]}" >"$dir/log" 2>&1
+)

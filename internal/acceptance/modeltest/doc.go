@@ -122,6 +122,6 @@
 //
 //	GRAPEVINE_MODEL=1000,1000000 go test -v -timeout=1h -run=TestDeploys ./internal/acceptance/modeltest
 //
-// The first failure of each kind is shrunk to the steps that cause it, and printed as a log. For TestDeploys,
-// GRAPEVINE_MODEL_LOG=1 adds the logs of the nodes, and GRAPEVINE_MODEL_SHRINK=0 prints the log without shrinking.
+// The first failure of each kind is shrunk to the steps that cause it, and printed as a log. GRAPEVINE_MODEL_SHRINK=0 turns
+// shrinking off. TestDeploys then prints the whole log, and GRAPEVINE_MODEL_LOG=1 adds the logs of its nodes.
 package modeltest

@@ -72,7 +72,7 @@ func TestModel(t *testing.T) {
 		}
 		t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, err)
 		broken[guarantee(err)]++
-		if broken[guarantee(err)] == 1 {
+		if broken[guarantee(err)] == 1 && os.Getenv("GRAPEVINE_MODEL_SHRINK") != "0" {
 			t.Log(explain(t, p, err))
 		}
 	}
