@@ -5,10 +5,12 @@ package livestest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -188,6 +190,29 @@ func TestLateNetworkWithASeedOfAnotherCluster(t *testing.T) {
 		f.holdDials(2, delay)
 		f.ordered(2)
 		f.pods[2].wantCount("key:", 10)
+	})
+}
+
+// A restarted node must not wait for its other seeds so long that it gives up on them, and serves its stale store.
+func TestLateRefusalFailsARestart(t *testing.T) {
+	sweep(t, "after", []time.Duration{16 * time.Second, 2 * time.Second, 6 * time.Second, 12 * time.Second}, func(f *fleet, delay time.Duration) {
+		f.found()
+		f.crash(0)
+		f.revoke(1)
+		up := f.Now() + delay
+		f.specs[0].isCutOff = true
+		f.specs[0].wrap = func(t transport.Transport) transport.Transport {
+			return &gossipfake.Transport{Base: t, DialFunc: func(context.Context, transport.Addr) (transport.Link, error) {
+				if f.Now() < up {
+					return nil, syscall.ENETUNREACH
+				}
+				return nil, transport.ErrUnauthorized
+			}}
+		}
+		f.begin(0)
+		if _, err := f.pods[0].process.Wait(patience); !errors.Is(err, transport.ErrUnauthorized) {
+			f.Errorf("Start() = %v, want ErrUnauthorized", err)
+		}
 	})
 }
 

@@ -29,7 +29,7 @@ type Cache[T any] struct {
 	table        atomic.Pointer[table[T]] // nil until a value is added
 	isRebuilding atomic.Bool              // whether a goroutine is replacing the table
 
-	// hints is nil until the first scan. It is dropped with each table, so that it keeps no value that the table has given up.
+	// hints is nil until the first scan. It is dropped with each table, so a replaced value stays only until the next scan or rebuild.
 	hints atomic.Pointer[[]Hint[T]]
 }
 
