@@ -1,7 +1,7 @@
 # Exhaustive and random searches for faults.
 parts=(histories schedules model chaos fuzzing store_faults overlaps adoption discovery replacements absences restarts ratelimit_plans bridge_plans planted_faults)
 # A search with a patch in .ci/planted runs for at least five times as many seeds as its faults have needed.
-for_release=([schedules]=2 [model]=10 [chaos]=10 [fuzzing]=10 [overlaps]=16 [discovery]=25 [adoption]=10 [replacements]=11 [absences]=6
+for_release=([schedules]=5 [model]=10 [chaos]=10 [fuzzing]=10 [overlaps]=16 [discovery]=25 [adoption]=10 [replacements]=11 [absences]=6
 	[store_faults]=20 [restarts]=10 [ratelimit_plans]=10 [bridge_plans]=10)
 
 # histories checks convergence after all short histories of one key.

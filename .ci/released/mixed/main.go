@@ -278,7 +278,7 @@ func (c *cluster) restore(first int, program string) error {
 }
 
 func (c *cluster) stopAll() error {
-	for id := 1; id <= len(c.nodes); id++ {
+	for _, id := range slices.Sorted(maps.Keys(c.nodes)) {
 		if err := c.stop(id, false); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 )
 
 // restartAll checks that the entries on each disk reach the whole cluster, although only the current build takes turns to republish them
@@ -31,10 +32,22 @@ func (c *cluster) restartAll(released, current string, step func(string, ...any)
 		maps.Copy(all, c.want)
 	}
 
+	// A node without seeds has caught up immediately, and one whose seeds refuse it republishes alone. A silent seed keeps each node
+	// waiting until it has a peer.
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer silent.Close()
 	c.want = all
 	for _, stores := range []string{"different", "equal"} {
+		seeds := []string{silent.Addr().String()}
 		for id := 1; id <= holders; id++ {
-			if err := c.start(id, builds[id%2]); err != nil {
+			if err := c.startWith(id, builds[id%2], nil, seeds...); err != nil {
+				return err
+			}
+			seeds = append(seeds, c.nodes[id].addr)
+			if err := c.write(id, stores, 1); err != nil { // equal stores would agree without a link
 				return err
 			}
 		}
