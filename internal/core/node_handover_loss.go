@@ -145,10 +145,15 @@ func (d *departure) lastShared() (at int64) {
 
 // isHeldByWriter reports whether the process that has written rec has responded during the handover, and is not about to stop. That
 // it is still a member would not suffice: a writer that is out of reach looks like one that has lost power.
+// With Config.Immediate, the clock may stand still, so that no response can arrive.
 func (d *departure) isHeldByWriter(h *handover, rec *Record) bool {
-	if inc, ok := h.responders[rec.Node]; !ok || inc != rec.Incarnation || h.outcomes[rec.Node] == memberStops {
+	writer := d.suspicions.descriptorRecord(rec.Node)
+	if rec.Node == d.node || writer == nil || d.store.LatestIncarnation(rec.Node) != rec.Incarnation {
 		return false
 	}
-	writer := d.suspicions.descriptorRecord(rec.Node)
-	return writer != nil && !descriptorOf(writer).GetDraining()
+	m, _ := d.overlay.Member(rec.Node)
+	if h.outcomes[rec.Node] == memberStops || h.absentees[m.Addr].isEmpty || descriptorOf(writer).GetDraining() {
+		return false
+	}
+	return h.responders[rec.Node] == rec.Incarnation || d.cfg.Immediate && !d.suspicions.hasFailed(writer)
 }

@@ -157,25 +157,46 @@ func TestCloseIsQuietIfNothingIsLost(t *testing.T) {
 			return []*grapevine.Node{b}
 		},
 		"the writer responds, but cannot be the successor": func(s *site) []*grapevine.Node {
-			var isFull atomic.Bool
-			disk := new(storage.Memory)
-			a := s.start("a", grapevine.Config{Store: &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
-				if isFull.Load() {
-					return syscall.ENOSPC
-				}
-				return disk.Put(ctx, key, value)
-			}}})
-			b := s.plain("b", "a")
-			isFull.Store(true)
-			s.put(a, "of:a")
-			s.RunFor(time.Minute)
-			return []*grapevine.Node{b}
+			return []*grapevine.Node{readerOfFailingWriter(s)}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			onSite(t, func(s *site) { s.must(setUp(s)[0].Close()) })
 		})
 	}
+}
+
+// readerOfFailingWriter starts the node "b", which holds a write of "a". The store of "a" fails, and the member "c" is out of reach, so
+// a handover of "b" searches for a successor in vain.
+func readerOfFailingWriter(s *site) *grapevine.Node {
+	var isFull atomic.Bool
+	disk := new(storage.Memory)
+	a := s.start("a", grapevine.Config{Store: &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+		if isFull.Load() {
+			return syscall.ENOSPC
+		}
+		return disk.Put(ctx, key, value)
+	}}})
+	b := s.plain("b", "a")
+	s.plain("c", "a")
+	s.isolate("c")
+	isFull.Store(true)
+	s.put(a, "of:a")
+	s.RunFor(time.Minute)
+	return b
+}
+
+func TestWriterThatEndsAfterItsResponseIsReported(t *testing.T) {
+	onSite(t, func(s *site) {
+		b := readerOfFailingWriter(s)
+		s.At(s.Now()+100*time.Millisecond, func() { // its link breaks, and its machine is silent from then on
+			s.Break(s.Index(s.address("a")), s.Index(s.address("b")))
+			s.At(s.Now()+1500*time.Microsecond, func() { s.Partition(s.address("a")) }) // after the news, and before a new dial arrives
+		})
+		if err := b.Close(); !errors.Is(err, gossip.ErrTooFewPeers) {
+			s.Errorf("Close() = %v, want ErrTooFewPeers", err)
+		}
+	})
 }
 
 func TestWholeClusterClosesQuietly(t *testing.T) {
@@ -291,6 +312,27 @@ func replaceAll(s *site, rng *rand.Rand) bool {
 		}
 	}
 	return true
+}
+
+// With a manual clock, a node that only reads counts on the writers of its entries, although they cannot respond.
+func TestReaderWithAManualClockClosesQuietly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clk := gossiptest.NewClock(time.Time{})
+		network := gossiptest.NewNetwork(clk, &gossiptest.NetworkOptions{Latency: time.Millisecond})
+		start := func(name string) *grapevine.Node {
+			cfg := onNetwork(network, name, "a")
+			cfg.Clock = clk
+			return mustStart(t, cfg)
+		}
+		writer, reader := start("a"), start("b")
+		gossiptest.Advance(t, clk, 5*time.Second)
+		nodetest.Must(t, writer.Put(t.Context(), "key", nil, nil))
+		gossiptest.Advance(t, clk, 20*time.Millisecond)
+		_, err := reader.GetInfo("key")
+		nodetest.Must(t, err)
+		nodetest.Must(t, reader.Close())
+		writer.Close() // reports that no node has confirmed the write
+	})
 }
 
 // While a manual clock stands still, nothing crosses a network that has latency, so no peer can confirm anything during Close.
