@@ -145,7 +145,7 @@ func (d *departure) lastShared() (at int64) {
 
 // isHeldByWriter reports whether the process that has written rec has responded during the handover, and is not about to stop. That
 // it is still a member would not suffice: a writer that is out of reach looks like one that has lost power.
-// With Config.Immediate, the clock may stand still, so that no response can arrive.
+// With Config.Immediate, the clock may stand still, so that no response can arrive. It then suffices that the writer has not failed.
 func (d *departure) isHeldByWriter(h *handover, rec *Record) bool {
 	writer := d.suspicions.descriptorRecord(rec.Node)
 	if rec.Node == d.node || writer == nil || d.store.LatestIncarnation(rec.Node) != rec.Incarnation {
@@ -155,5 +155,5 @@ func (d *departure) isHeldByWriter(h *handover, rec *Record) bool {
 	if h.outcomes[rec.Node] == memberStops || h.absentees[m.Addr].isEmpty || descriptorOf(writer).GetDraining() {
 		return false
 	}
-	return h.responders[rec.Node] == rec.Incarnation || d.cfg.Immediate && !d.suspicions.hasFailed(writer)
+	return !d.suspicions.hasFailed(writer) && (h.responders[rec.Node] == rec.Incarnation || d.cfg.Immediate)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/shortrun"
@@ -166,19 +167,24 @@ func TestCloseIsQuietIfNothingIsLost(t *testing.T) {
 	}
 }
 
-// readerOfFailingWriter starts the node "b", which holds a write of "a". The store of "a" fails, and the member "c" is out of reach, so
-// a handover of "b" searches for a successor in vain.
+// readerOfFailingWriter starts the node "b", which holds a write of "a". The stores of "a" and of the slower "d" fail, and the member "c"
+// is out of reach, so a handover of "b" searches for a successor in vain.
 func readerOfFailingWriter(s *site) *grapevine.Node {
 	var isFull atomic.Bool
-	disk := new(storage.Memory)
-	a := s.start("a", grapevine.Config{Store: &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
-		if isFull.Load() {
-			return syscall.ENOSPC
-		}
-		return disk.Put(ctx, key, value)
-	}}})
+	failing := func() grapevine.Config {
+		disk := new(storage.Memory)
+		return grapevine.Config{Store: &gossipfake.Store{Base: disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
+			if isFull.Load() {
+				return syscall.ENOSPC
+			}
+			return disk.Put(ctx, key, value)
+		}}}
+	}
+	a := s.start("a", failing())
 	b := s.plain("b", "a")
 	s.plain("c", "a")
+	s.start("d", failing(), "b")
+	s.Impose(fault.Fault{Kind: fault.Slow, Nodes: []int{s.Index(s.address("d"))}, Amount: 20})
 	s.isolate("c")
 	isFull.Store(true)
 	s.put(a, "of:a")
