@@ -72,7 +72,7 @@ func (q *queue) noteStored(recs map[string]*core.Record) {
 // hasManyDead reports whether a coalesce before the write is worthwhile, because it may keep many collected tombstones out of the Store.
 func (q *queue) hasManyDead() bool { return q.dead > manyDead && !q.mayBeStored }
 
-// isLong reports whether coalesce is due. It would find nothing to drop if the changes only add keys, as those of a join do.
+// isLong reports whether coalesce is due. It would find nothing to drop if the changes only add keys, as in a join.
 func (q *queue) isLong() bool {
 	return len(q.changes) > max(q.limit, maxChanges) && (q.supersededBytes > 0 || q.dead > 0)
 }
