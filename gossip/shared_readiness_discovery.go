@@ -49,14 +49,22 @@ func (g *Gossip) whyNoneOnBroker(s *snapshot) error {
 	case len(s.missingSeeds) > 1:
 		return nil // named seeds are missing too
 	case s.obstacle == noLink && s.isAlone:
-		return seeds.ErrNobody
+		return g.unlessStoreIsShared(seeds.ErrNobody)
 	case s.obstacle == noLink:
 		return nil
 	case s.refusal != nil && g.now().Mono-s.refusedAt < int64(refusalShown): // nodes that share a wrong key find each other
 		return fmt.Errorf("no ready node has answered through the broker, and %w; bootstrap only if that node is the misconfigured one", s.refusal)
 	}
-	return seeds.Waivable(fmt.Errorf("no ready node has answered through the broker, only others that are waiting too (%s); %s",
-		g.otherMembers(), seeds.FirstNodeAdvice))
+	return g.unlessStoreIsShared(seeds.Waivable(fmt.Errorf("no ready node has answered through the broker, only others that are waiting too (%s); %s",
+		g.otherMembers(), seeds.FirstNodeAdvice)))
+}
+
+// unlessStoreIsShared returns err, which advises a bootstrap because the broker is silent. With a shared store, that wait ends on its own.
+func (g *Gossip) unlessStoreIsShared(err error) error {
+	if g.cfg.SharedStore {
+		return errors.New("no ready node has answered through the broker, so it will start from the shared store in a few seconds")
+	}
+	return err
 }
 
 // otherMembers lists the other live members, so that an operator can see whether all nodes with a disk have arrived.

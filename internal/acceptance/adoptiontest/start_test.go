@@ -160,6 +160,35 @@ func TestFromZeroOnABroker(t *testing.T) {
 	})
 }
 
+// No start needs an operator, so a pod that is still looking for a ready one must not advise a bootstrap.
+func TestStartOnABrokerAdvisesNoBootstrap(t *testing.T) {
+	each(t, []int{3, 1}, func(d *deployment, pods int) {
+		d.start(storeless, alone) // the kit bootstraps its first host
+		d.crashAll()
+		var nodes []*grapevine.Node
+		d.common = []option{onBroker(gossiptest.NewBroker(d.Sim)), func(p *pod) {
+			p.cfg.Setup = func(n *grapevine.Node) error {
+				nodes = append(nodes, n)
+				return nil
+			}
+		}}
+		for range pods {
+			d.startLater(func(*pod) {})
+		}
+		for len(d.running) < pods && d.Now() < time.Minute {
+			d.RunFor(10 * time.Millisecond)
+			for _, n := range nodes {
+				if err := n.CheckReady(); strings.Contains(fmt.Sprint(err), "bootstrap") {
+					d.Fatalf("CheckReady() = %v, want no advice to bootstrap", err)
+				}
+			}
+		}
+		if len(nodes) != pods || len(d.running) != pods {
+			d.Errorf("%d pods have been set up, and %d are ready, want %d", len(nodes), len(d.running), pods)
+		}
+	})
+}
+
 // A pod that cannot read the stores has no proof that the cluster is empty.
 func TestBrokerAndUnreadableStore(t *testing.T) {
 	run(t, func(d *deployment) {
