@@ -154,7 +154,10 @@ func TestKilledRedis(t *testing.T) {
 				t.Errorf("on node %s, GetInfo(%q) = %q, %v after the restart", name, key, value, err)
 			}
 		}
-		check(t, n.stop())
+		// The other nodes are down, which a broker cannot tell from a partition.
+		if err := n.stop(); !errors.Is(err, gossip.ErrTooFewPeers) {
+			check(t, err)
+		}
 	}
 }
 
