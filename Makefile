@@ -25,7 +25,7 @@ generate: ## regenerate the protobuf code and the mocks
 pin: ## as a maintainer, make the nested modules require the current code, and commit that
 	.ci/pin -a
 
-release-check: check ## run make check, and then every part of every target, with shorter searches
+release-check: ## run make check, and then every part of every target, with shorter searches
 	@$(run) release
 
 release: ## prepare a release, as in make release VERSION=v0.1.0
