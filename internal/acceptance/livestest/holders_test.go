@@ -69,7 +69,8 @@ func TestNewNodeIsReadyWithTheEntriesOfItsSeed(t *testing.T) {
 	})
 }
 
-// The new node replaces node 1, and cannot dial for a moment, so the holder may dial first.
+// The new node replaces node 1, and cannot dial for a moment, so the holder may dial first. Node 2 stays cut off, because it is
+// ready too, and the new node may become ready from it before the holder has any link (rule U4).
 func TestNewNodeIsReadyWithTheEntriesOfASeedThatHasDialedIt(t *testing.T) {
 	sweep(t, "after", []time.Duration{0, 300 * ms, time.Second, 3 * time.Second}, func(f *fleet, delay time.Duration) {
 		f.crashHolder()
@@ -81,7 +82,6 @@ func TestNewNodeIsReadyWithTheEntriesOfASeedThatHasDialedIt(t *testing.T) {
 		f.begin(1)
 		f.RunFor(delay)
 		f.pods[0].heal()
-		f.pods[2].heal()
 		f.await(1)
 		f.pods[1].wantCount("held:", held)
 	})
