@@ -33,6 +33,7 @@ import (
 // memory and goroutines than before. GRAPEVINE_FULL=1 runs ten times as many clients.
 func TestStrangersAtPort(t *testing.T) {
 	shortrun.Skip(t, "uses real sockets and real time")
+	reserved := reserveGoroutines(10_000)
 	for _, m := range transportKinds(t) {
 		t.Run(m.name, func(t *testing.T) {
 			var frames [][]byte
@@ -62,10 +63,10 @@ func TestStrangersAtPort(t *testing.T) {
 					}
 					tt.come(t, h, frames, max(1, n/20)) // warm up pools and caches
 					h.unharmed(t)
-					before := measure()
+					before := measure(reserved)
 					tt.come(t, h, frames, n)
 					h.unharmed(t)
-					after := settle(before)
+					after := settle(before, reserved)
 					t.Logf("%d clients: before %v, after %v", n, before, after)
 					if !after.isNear(before) {
 						t.Errorf("the process needs %v, want at most a tenth more than %v", after, before)
@@ -88,20 +89,35 @@ func (u usage) isNear(v usage) bool {
 	return u.heap <= v.heap*11/10 && u.goroutines <= v.goroutines*11/10
 }
 
-// measure returns the lowest usage of several readings.
-func measure() usage {
+// reserveGoroutines runs n goroutines at the same time, and returns the number of bytes by which that has grown the heap. The runtime
+// keeps their records, and reuses them. Without that reserve, a flood on a busy machine looks like a leak, because the goroutines of
+// thousands of closed connections can be waiting for a processor.
+func reserveGoroutines(n int) int {
+	before := heap.Live()
+	var all sync.WaitGroup
+	release := make(chan struct{})
+	for range n {
+		all.Go(func() { <-release })
+	}
+	close(release)
+	all.Wait()
+	return heap.Live() - before
+}
+
+// measure returns the lowest usage of several readings, without the given number of reserved bytes.
+func measure(reserved int) usage {
 	least := usage{math.MaxInt32, math.MaxInt32}
 	for range 3 {
-		least = usage{min(least.heap, heap.Live()), min(least.goroutines, runtime.NumGoroutine())}
+		least = usage{min(least.heap, heap.Live()-reserved), min(least.goroutines, runtime.NumGoroutine())}
 	}
 	return least
 }
 
 // settle waits until the usage is back near before, or until a timeout, and returns the last reading.
-func settle(before usage) usage {
+func settle(before usage, reserved int) usage {
 	end := time.Now().Add(stepTimeout)
 	for {
-		after := measure()
+		after := measure(reserved)
 		if after.isNear(before) || time.Now().After(end) {
 			return after
 		}
