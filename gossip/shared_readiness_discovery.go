@@ -49,19 +49,20 @@ func (g *Gossip) whyNoneOnBroker(s *snapshot) error {
 	case len(s.missingSeeds) > 1:
 		return nil // named seeds are missing too
 	case s.obstacle == noLink && s.isAlone:
-		return g.unlessStoreIsShared(seeds.ErrNobody)
+		return g.unlessStoreIsShared(s, seeds.ErrNobody)
 	case s.obstacle == noLink:
 		return nil
 	case s.refusal != nil && g.now().Mono-s.refusedAt < int64(refusalShown): // nodes that share a wrong key find each other
 		return fmt.Errorf("no ready node has answered through the broker, and %w; bootstrap only if that node is the misconfigured one", s.refusal)
 	}
-	return g.unlessStoreIsShared(seeds.Waivable(fmt.Errorf("no ready node has answered through the broker, only others that are waiting too (%s); %s",
+	return g.unlessStoreIsShared(s, seeds.Waivable(fmt.Errorf("no ready node has answered through the broker, only others that are waiting too (%s); %s",
 		g.otherMembers(), seeds.FirstNodeAdvice)))
 }
 
-// unlessStoreIsShared returns err, which advises a bootstrap because the broker is silent. With a shared store, that wait ends on its own.
-func (g *Gossip) unlessStoreIsShared(err error) error {
-	if g.cfg.SharedStore {
+// unlessStoreIsShared returns err, which advises a bootstrap because the broker is silent. With a shared store, that wait ends on its own,
+// provided that the transport has resolved the seed, and that the node misses no entries that it has dropped.
+func (g *Gossip) unlessStoreIsShared(s *snapshot, err error) error {
+	if g.cfg.SharedStore && s.searches && !s.lacksRoom {
 		return errors.New("no ready node has answered through the broker, so it will start from the shared store in a few seconds")
 	}
 	return err

@@ -31,14 +31,10 @@ platforms() {
 	GOOS=plan9 go build . ./gossip ./transport/streamtransport
 }
 
-# newest runs the tests with the latest version of every dependency, which may have appeared after those in go.mod. It uses
-# another file instead of another clone, so that the packages that depend on none of the new versions come from the build cache.
+# newest runs the tests with the latest version of every dependency, which may have appeared after those in go.mod.
 newest() {
-	cp go.mod "$out/newest.mod"
-	cp go.sum "$out/newest.sum"
-	go get -modfile="$out/newest.mod" -u -t ./...
-	go mod tidy -modfile="$out/newest.mod"
-	go test -modfile="$out/newest.mod" $(short) -timeout=30m ./...
+	git clone -q --shared . "$out/newest"
+	(cd "$out/newest" && go get -u -t ./... && go mod tidy && go test $(short) -timeout=30m ./...)
 }
 
 # oldest runs the short tests with the oldest Go release that go.mod allows.
