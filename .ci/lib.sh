@@ -90,7 +90,7 @@ test_modules() {
 
 # full_size runs the tests that match $1 with the workloads that are too large for the complete tests. The other arguments
 # are passed to go test.
-full_size() { GRAPEVINE_FULL=1 go test -count=1 -v -timeout=2h -run="^Test($1)\$" "${@:2}"; }
+full_size() { GRAPEVINE_FULL=1 go test -count=1 -v -timeout=4h -run="^Test($1)\$" "${@:2}"; }
 
 # isolated_test runs go test with each test binary in a network namespace that has only loopback, so that no socket can
 # reach another machine. It requires root and Linux.

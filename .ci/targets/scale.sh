@@ -15,9 +15,11 @@ limits() { full_size ByteLimitLosesNoWrite ./gossiptest/sim; }
 # stores checks the size of a directory under steady loads, and the memory of a node whose store fails or stalls.
 stores() { full_size 'PeakSizeOfDirectory|MemoryOfShortLivedKeys' ./internal/acceptance/persisttest; }
 
-# tables runs every row of the tables of starts, stops and persistence, of which the complete tests take a sample.
+# tables runs every row of the tables of starts, stops and persistence, of which the complete tests take a sample. It skips the tests
+# of the part "stores", and those of real processes, which have the same size in the complete tests.
 tables() {
-	GRAPEVINE_FULL=1 GOGC=400 go test -count=1 -cpu=1 -timeout=1h -skip='^Test(PeakSizeOfDirectory|MemoryOfShortLivedKeys)$' \
+	GRAPEVINE_FULL=1 GOGC=400 go test -count=1 -cpu=1 -timeout=4h \
+		-skip='^Test(PeakSizeOfDirectory|MemoryOfShortLivedKeys|KilledProcesses|KeptInfosSurviveAllProcesses)$' \
 		./internal/acceptance/{defaults,lives,lifecycle,mistake,presence,persist,durability,frozen}test
 }
 

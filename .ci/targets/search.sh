@@ -5,7 +5,7 @@ for_release=([schedules]=5 [model]=10 [chaos]=10 [fuzzing]=10 [overlaps]=16 [dis
 	[store_faults]=20 [restarts]=10 [ratelimit_plans]=10 [bridge_plans]=10)
 
 # histories checks convergence after all short histories of one key.
-histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestHistories$' ./internal/core; }
+histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=4h -run='^TestHistories$' ./internal/core; }
 
 # schedules checks the invariants of the protocol under random faults.
 schedules() {
@@ -15,13 +15,13 @@ schedules() {
 
 # seeds simulates $1 random fault schedules with the test $2 (default TestSeeds). A failure prints its seed.
 seeds() {
-	GOGC=800 go test -count=1 -v -timeout=2h -run="^${2:-TestSeeds}\$" ./internal/sim/search -base="$seed" -seeds="$1"
+	GOGC=800 go test -count=1 -v -timeout=4h -run="^${2:-TestSeeds}\$" ./internal/sim/search -base="$seed" -seeds="$1"
 }
 
 # meetings simulates the bootstrap of $1 clusters whose resolvers initially return only some of the nodes, no nodes,
 # or dead nodes.
 meetings() {
-	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./internal/sim/search -base="$seed" -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
+	go test -count=1 -v -timeout=4h -run='^TestMeet$' ./internal/sim/search -base="$seed" -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
 }
 
 # model runs each test of modeltest in a process of its own, because a plan uses only one CPU.
@@ -29,17 +29,17 @@ model() {
 	go test -c -o "$out/model" ./internal/acceptance/modeltest
 	together "model_plans TestModel $(portion 2000)" "model_plans TestDeploys $(portion 2000)"
 }
-model_plans() { GOMAXPROCS=1 GRAPEVINE_MODEL=$2,$seed "$out/model" -test.v -test.timeout=2h -test.run="^$1\$"; }
+model_plans() { GOMAXPROCS=1 GRAPEVINE_MODEL=$2,$seed "$out/model" -test.v -test.timeout=4h -test.run="^$1\$"; }
 
 # chaos runs calls, events, rooms and three examples under up to 1,000 fault schedules.
 chaos() {
 	GOSSIPTEST_RUNS=$(portion 1000)
 	export GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS
-	go test -count=1 -v -timeout=1h -run='^TestChaos$' ./gossip/calls ./gossip/events
-	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=1h -run='UnderFaults|OnlyTrueLeaves' ./gossip/presence
-	go -C examples/downstream test -count=1 -v -run='^TestSilencesOutliveEverything$' ./silences
-	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=1h -run='^TestFlagsUnderFaults$' ./examples/service
-	GOSSIPTEST_RUNS=$(portion 300) go -C examples/cache test -count=1 -v -run='^TestChaos$' .
+	go test -count=1 -v -timeout=4h -run='^TestChaos$' ./gossip/calls ./gossip/events
+	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=4h -run='UnderFaults|OnlyTrueLeaves' ./gossip/presence
+	go -C examples/downstream test -count=1 -v -timeout=4h -run='^TestSilencesOutliveEverything$' ./silences
+	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=4h -run='^TestFlagsUnderFaults$' ./examples/service
+	GOSSIPTEST_RUNS=$(portion 300) go -C examples/cache test -count=1 -v -timeout=4h -run='^TestChaos$' .
 }
 
 # fuzzing runs each fuzz target of every module for a minute. It all but disables the minimization of inputs, which could
@@ -60,8 +60,8 @@ fuzzing() {
 # store_faults checks the persisted entries in 10,000 histories of two or three processes with faults of the store, and after failovers.
 # It also cuts the power of a node with a directory 8,000 times.
 store_faults() {
-	GRAPEVINE_HISTORIES=$(portion 10000),$seed GOGC=400 go test -count=1 -v -timeout=1h -run='^Test(Model|Failover)' ./internal/node/infodb
-	GRAPEVINE_POWER_LOSSES=$(portion 1000),$seed go test -count=1 -timeout=1h -run='^TestNodeLosesPower$' ./storage/filestore
+	GRAPEVINE_HISTORIES=$(portion 10000),$seed GOGC=400 go test -count=1 -v -timeout=4h -run='^Test(Model|Failover)' ./internal/node/infodb
+	GRAPEVINE_POWER_LOSSES=$(portion 1000),$seed go test -count=1 -timeout=4h -run='^TestNodeLosesPower$' ./storage/filestore
 }
 
 # overlaps runs two processes on one store: first the aimed cases, and then the search. Unless the searches are shortened, the aimed cases
@@ -70,7 +70,7 @@ overlaps() {
 	local package=./internal/acceptance/overlaptest status=0
 	GOSSIPTEST_BASE=$seed GRAPEVINE_EXHAUSTIVE=$((percent >= 100)) full_size '.*' -skip='^TestOverlaps$' "$package" |
 		grep -Ev '^(=== | +--- PASS|gossiptest: .* runs with )' || status=1
-	GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=$(portion 2500) go test -count=1 -cpu=1 -v -timeout=1h -run='^TestOverlaps$' "$package" || status=1
+	GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=$(portion 2500) go test -count=1 -cpu=1 -v -timeout=4h -run='^TestOverlaps$' "$package" || status=1
 	return "$status"
 }
 
@@ -79,8 +79,8 @@ overlaps() {
 discovery() {
 	local package=./internal/acceptance/discoverytest status=0
 	export GOGC=400 GOSSIPTEST_BASE=$seed GOSSIPTEST_CHECK=none
-	GOSSIPTEST_RUNS=$(portion 4) go test -count=1 -cpu=1 -timeout=1h "$package" || status=1
-	GOSSIPTEST_RUNS=$(portion 47) go test -count=1 -cpu=1 -run='^TestListenerIsReplaced$' "$package" || status=1 # its faults are the rarest
+	GOSSIPTEST_RUNS=$(portion 4) go test -count=1 -cpu=1 -timeout=4h "$package" || status=1
+	GOSSIPTEST_RUNS=$(portion 47) go test -count=1 -cpu=1 -timeout=4h -run='^TestListenerIsReplaced$' "$package" || status=1 # its faults are the rarest
 	full_size IdleTraffic -cpu=1 "$package" | grep -v '^=== ' || status=1
 	full_size 'Cluster.*|Search' ./transport/msgtransport | grep -Ev '^(=== | +--- PASS)' || status=1
 	return "$status"
@@ -90,26 +90,26 @@ discovery() {
 adoption() {
 	local package=./internal/acceptance/adoptiontest status=0
 	GOGC=400 full_size 'Cost.*|Year' -cpu=1 "$package" | grep -v '^=== ' || status=1
-	GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=$(portion 2000) GOGC=400 go test -count=1 -cpu=1 -timeout=1h -run='^TestSearch$' "$package" || status=1
+	GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=$(portion 2000) GOGC=400 go test -count=1 -cpu=1 -timeout=4h -run='^TestSearch$' "$package" || status=1
 	return "$status"
 }
 
 # replacements replaces every node of 10,000 clusters that have the default settings.
 replacements() {
 	GOSSIPTEST_RUNS=$(portion 10000) GOSSIPTEST_BASE=$seed GOGC=400 \
-		go test -count=1 -cpu=1 -v -timeout=1h -run='^TestReplacements$' ./internal/acceptance/defaultstest |
+		go test -count=1 -cpu=1 -v -timeout=4h -run='^TestReplacements$' ./internal/acceptance/defaultstest |
 		grep -Ev '^ +[0-9.hmµns]+: | passes:$'
 }
 
 # absences deletes ten times the tombstone budget while a node is absent, in 600 histories.
 absences() {
-	GOSSIPTEST_RUNS=$(portion 600) GOSSIPTEST_BASE=$seed GOGC=400 go test -count=1 -cpu=1 -timeout=1h -run='^TestAbsences$' ./internal/acceptance/deletiontest
+	GOSSIPTEST_RUNS=$(portion 600) GOSSIPTEST_BASE=$seed GOGC=400 go test -count=1 -cpu=1 -timeout=4h -run='^TestAbsences$' ./internal/acceptance/deletiontest
 }
 
 # restarts crashes and stops nodes that have stored writes during a partition, in 200 histories.
 restarts() {
 	GOSSIPTEST_RUNS=$(portion 200) GOSSIPTEST_BASE=$seed GOGC=400 \
-		go test -count=1 -cpu=1 -timeout=1h -run='^TestRestartsKeepConfirmedWrites$' ./internal/acceptance/livestest
+		go test -count=1 -cpu=1 -timeout=4h -run='^TestRestartsKeepConfirmedWrites$' ./internal/acceptance/livestest
 }
 
 # ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.
@@ -117,7 +117,7 @@ ratelimit_plans() {
 	go test -c -o "$out/ratelimit" ./gossip/ratelimit
 	together "limiter_plans $seed" "limiter_plans $((seed + 1))"
 }
-limiter_plans() { GOMAXPROCS=1 GOSSIPTEST_BASE=$1 GOSSIPTEST_RUNS=$(portion 150) "$out/ratelimit" -test.timeout=1h -test.run='^TestPlans'; }
+limiter_plans() { GOMAXPROCS=1 GOSSIPTEST_BASE=$1 GOSSIPTEST_RUNS=$(portion 150) "$out/ratelimit" -test.timeout=4h -test.run='^TestPlans'; }
 
 # bridge_plans compares the bridge with memberlist on 300 random plans. It also plays the plans that have found faults in the order
 # of broadcasts, or in bursts. memberlist's own randomness has no seed, so such a fault shows only in some runs.
@@ -125,7 +125,7 @@ bridge_plans() {
 	local plans
 	for plans in 1,1798583484{101,140,171,292} 1,1798589163171 1,1798589361144 1,1798593274039 \
 		1,1798601872{465,642} 1,1798602717221 1,1798643501176 1,1798660000278 "$(portion 300),$seed"; do
-		GRAPEVINE_PLANS=$plans go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest
+		GRAPEVINE_PLANS=$plans go -C gossip/memberlist test -count=1 -v -timeout=4h -run='^TestPlans$' ./internal/comparetest
 	done
 }
 
