@@ -28,7 +28,9 @@ var (
 const goldenFile = "testdata/released.golden"
 
 // withdrawnFacts has, for each step, the facts of the released gossipd whose removal the changelog lists. The golden file omits them.
-var withdrawnFacts = map[string][]string{}
+var withdrawnFacts = map[string][]string{
+	"a: GET /metrics": {`label grapevine_tombstone_retention_seconds prefix=""`},
+}
 
 // upgradedCommands has the current form of each command of the release for which the changelog gives an upgrade step.
 var upgradedCommands = map[string]string{
