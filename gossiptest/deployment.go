@@ -111,7 +111,7 @@ func (d *Deployment) machine(address string) int {
 	if i, ok := d.machines[addr]; ok {
 		return i
 	}
-	i := d.hosts.grow(func(sl *slot[program]) { sl.stopped = true })
+	i := d.hosts.grow(true)
 	d.machines[addr] = i
 	d.hosts.machine(i).Deploy(addr)
 	if !addr.Addr().IsLoopback() {

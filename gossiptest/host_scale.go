@@ -22,8 +22,7 @@ import (
 // The faults of [Sim.Chaos] cover the host, even if Chaos was called earlier, unless [Sim.Quiet] or [Cluster.Converged] has returned
 // since. Faults name the host by its [Host.Index], which differs from the result if there are several clusters.
 func (c *Cluster[A]) Add() int {
-	i := c.grow(func(sl *slot[A]) { sl.isAdding.Store(true) })
-	defer c.slot(i).isAdding.Store(false)
+	i := c.grow(false)
 	c.start(i)
 	for c.willStart(i) {
 		c.sim.world.Watch(checkInterval)
@@ -31,8 +30,8 @@ func (c *Cluster[A]) Add() int {
 	return i
 }
 
-// grow adds a host that is down, and returns its index in the cluster. It calls prepare with Sim.mu held.
-func (c *Cluster[A]) grow(prepare func(*slot[A])) int {
+// grow adds a host that is down, and returns its index in the cluster. The argument is its initial slot.stopped.
+func (c *Cluster[A]) grow(stopped bool) int {
 	s := c.sim
 	var sibling *simhost.Host
 	if c.Len() > 0 {
@@ -41,7 +40,7 @@ func (c *Cluster[A]) grow(prepare func(*slot[A])) int {
 	host := s.world.Grow(1, sibling)
 	s.mu.Lock()
 	i := c.enlist(host)
-	prepare(c.slot(i))
+	c.slot(i).stopped = stopped
 	s.mu.Unlock()
 	s.extendChaos(c.number, host)
 	return i

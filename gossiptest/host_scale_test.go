@@ -106,7 +106,7 @@ func TestMistakesWithAddedHosts(t *testing.T) {
 			c.Add()
 			s.Quiet()
 		},
-		"not converged within 100ms: n1 was added, but has not started": func(s *Sim) {
+		"not converged within 100ms: n1 has not finished starting": func(s *Sim) {
 			c := NewCluster(s, 1, newSlow)
 			s.At(s.Now(), func() { c.Add() })
 			s.RunFor(0)

@@ -138,3 +138,24 @@ func TestViewUsesSim(t *testing.T) {
 		t.Errorf("no %q in\n%s", want, text)
 	}
 }
+
+// TestConvergedWaitsForRestartedHost restarts a host with another view when the last fault ends. Its start takes a second, during
+// which the other hosts agree.
+func TestConvergedWaitsForRestartedHost(t *testing.T) {
+	for within, want := range map[time.Duration]string{
+		time.Second / 2: "n1 has not finished starting",
+		2 * time.Second: "diff for n1",
+	} {
+		text := failing(t, func(s *Sim) {
+			c := NewCluster(s, 3, func(h *Host) numberedApp {
+				time.Sleep(time.Second)
+				return numberedApp{h}
+			})
+			s.Faults(crashOf(1, s.Now()))
+			c.Converged(within, func(a numberedApp) int { return a.Host.Run() })
+		})
+		if !strings.Contains(text, want) {
+			t.Errorf("with a limit of %v, the report lacks %q:\n%s", within, want, text)
+		}
+	}
+}
