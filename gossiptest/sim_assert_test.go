@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // TestConditionsSeeEveryInstant checks that conditions are evaluated at the end of each instant at
@@ -147,10 +149,7 @@ func TestConvergedWaitsForRestartedHost(t *testing.T) {
 		2 * time.Second: "diff for n1",
 	} {
 		text := failing(t, func(s *Sim) {
-			c := NewCluster(s, 3, func(h *Host) numberedApp {
-				time.Sleep(time.Second)
-				return numberedApp{h}
-			})
+			c := NewCluster(s, 3, newNumberedSlowly)
 			s.Faults(crashOf(1, s.Now()))
 			c.Converged(within, func(a numberedApp) int { return a.Host.Run() })
 		})
@@ -158,4 +157,47 @@ func TestConvergedWaitsForRestartedHost(t *testing.T) {
 			t.Errorf("with a limit of %v, the report lacks %q:\n%s", within, want, text)
 		}
 	}
+}
+
+// TestConvergedReportsDivergence checks that a host that is down or starting does not hide a difference between the others.
+func TestConvergedReportsDivergence(t *testing.T) {
+	t.Run("time", func(t *testing.T) {
+		text := failing(t, func(s *Sim) {
+			c := NewCluster(s, 3, func(h *Host) numberedApp { return numberedApp{h} })
+			s.Faults(fault.Fault{Kind: fault.Crash, At: time.Second, For: time.Minute, Nodes: []int{2}})
+			s.RunFor(40 * time.Second)
+			wasDown := !c.Up(2)
+			c.Converged(time.Second, func(a numberedApp) bool { return wasDown && a.Index() == 1 && s.Now() >= 40*time.Second })
+		})
+		if want := "last agreed at 39."; !strings.Contains(text, want) {
+			t.Errorf("the report lacks %q:\n%s", want, text)
+		}
+	})
+	t.Run("shrinking", func(t *testing.T) {
+		text := failing(t, func(s *Sim) {
+			c := NewCluster(s, 3, newNumberedSlowly)
+			s.Faults(crashOf(1, s.Now()), fault.Fault{Kind: fault.Partition, At: s.Now(), For: 20 * time.Second, Nodes: []int{0}})
+			c.Converged(time.Second/2, func(a numberedApp) int { return a.Host.Run() })
+		})
+		if !strings.Contains(text, "diff for n1") || strings.Contains(text, errNotStarted.Error()) {
+			t.Errorf("the report is not about the difference alone:\n%s", text)
+		}
+	})
+}
+
+// TestConvergedIgnoresHostThatStaysDown calls Start while the host is stopping, which does nothing.
+func TestConvergedIgnoresHostThatStaysDown(t *testing.T) {
+	attempts(t, 1, func(s *Sim) {
+		c := NewCluster(s, 2, newSlow)
+		s.At(s.Now(), func() { _ = c.Stop(1) })
+		s.RunFor(time.Second / 2)
+		c.Start(1)
+		s.RunFor(time.Second)
+		c.Converged(time.Second, func(appFunc) int { return 1 })
+	})
+}
+
+func newNumberedSlowly(h *Host) numberedApp {
+	time.Sleep(time.Second)
+	return numberedApp{h}
 }
