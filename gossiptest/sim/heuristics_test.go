@@ -35,7 +35,7 @@ func TestHeuristics(t *testing.T) {
 			{"T14, the tree of join links", "cold.time", 132},
 			{"O2, no further links while members arrive", "cold.bytes", 1280},
 		}},
-		"lossy": {seeds: 3, benefits: []benefit{
+		"lossy": {seeds: 8, benefits: []benefit{
 			{"T3, crossed prunes", "healed.last", 113},
 			{"T5, a longer timeout until a tree is stable", "joined.copies", 1.13},
 			{"T5, an adaptive timeout", "crash.copies", 1.35},
