@@ -97,6 +97,9 @@ func TestMoveWithWrongClock(t *testing.T) {
 			"move after the step": {steps: "0 Enter 5s crash 1s, %s, 1 Enter 10s Leave"},
 			"another device":      {steps: "0 Enter 1s, %s, 1 Enter 20s, 3 crash start 2s, 0 Shutdown 5s, 1 Leave", isListed: true},
 		} {
+			if name == "move after the step" && strings.HasPrefix(wrong, "0") {
+				continue // host 0 has crashed by then, so nothing would read its clock
+			}
 			t.Run(wrong+"/"+name, func(t *testing.T) {
 				if testing.Short() && wrong != "1 behind" {
 					t.Skip("-short tries one clock")
