@@ -42,6 +42,7 @@ type app struct {
 	*grapevine.Node // nil if the node could not start
 
 	host       *gossiptest.Host
+	database   *gossiptest.Database // nil unless the nodes share a store
 	transcript *transcript
 	counters   []*counter.Counter
 	limiters   []*ratelimit.Limiter
@@ -78,8 +79,8 @@ func follow[T any](a *app, who string, items iter.Seq[T], describe func(T) any) 
 
 func whole[T any](v T) any { return v }
 
-func newApp(h *gossiptest.Host, t *transcript) *app {
-	a, r := &app{host: h, transcript: t}, h.Rand()
+func newApp(h *gossiptest.Host, db *gossiptest.Database, t *transcript) *app {
+	a, r := &app{host: h, database: db, transcript: t}, h.Rand()
 	ctx, cancel := context.WithTimeout(h.Sim().Context(), 6*time.Second+time.Duration(h.Index()))
 	defer cancel()
 	if _, err := grapevine.Start(ctx, a.config(r)); errors.Is(err, gossip.ErrConfig) {
@@ -138,6 +139,9 @@ func (a *app) config(r *rand.Rand) grapevine.Config {
 		cfg.Persist = []string{"item:", "kept:", "hits:"}
 	} else {
 		cfg.Store = maybe(fixed, h.Store())
+	}
+	if a.database != nil {
+		cfg.Dir, cfg.Store, cfg.SharedStore = "", a.database.Connect(h, nil), true
 	}
 	cfg.Configure = func(c *gossip.Config) {
 		c.MaxPeers, c.MaxDialOnlyPeers, c.Parents = maybe(r, 2), maybe(r, 1), maybe(r, 2)

@@ -22,7 +22,7 @@ const module = "github.com/grapevine-go/grapevine"
 var exempt = map[string]string{
 	"grapevine.Start calls or sets it": `gossip.New gossip.Gossip.Run gossip.Config.ClusterID gossip.Config.Transport gossip.Config.Resolvers
 		gossip.Config.NodeID gossip.Config.KeepNodeID gossip.Config.Name gossip.Config.Zone gossip.Config.Clock gossip.Config.Store
-		gossip.Config.KeepInfos gossip.Config.DialOnly gossip.Config.DrainUntilReady gossip.Config.Logger`,
+		gossip.Config.SharedStore gossip.Config.KeepInfos gossip.Config.DialOnly gossip.Config.DrainUntilReady gossip.Config.Logger`,
 	"it only calls Run and WaitRestored":                       `gossip.Gossip.Start`,
 	"it needs certificates, which simulated links do not have": `gossip.Config.Admission gossip.Admission.Names gossip.Admission.NodeID`,
 	"a pure function": `gossip.CheckName gossip.DelayBound gossip.MakeNodeIDKey gossip.MakePrefixPattern gossip.MakeStoreKey gossip.MakeNodeID

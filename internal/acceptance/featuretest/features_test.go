@@ -46,7 +46,11 @@ func TestEverythingIsReproducible(t *testing.T) {
 	var last []string
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		seen, r := new(transcript), s.Rand()
-		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) *app { return newApp(h, seen) })
+		var db *gossiptest.Database
+		if s.Seed()%4 == 2 {
+			db = new(gossiptest.Database)
+		}
+		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) *app { return newApp(h, db, seen) })
 		s.Chaos(fault.Chaos{Profile: fault.Realistic, Kinds: kinds, Within: length})
 		plan := slices.Concat(slices.Repeat(operations, rounds), disruptions[r.IntN(len(disruptions)):][:1])
 		for i, operation := range plan {
