@@ -99,8 +99,8 @@ func drain[T any](all func(func(T) bool)) {
 	}
 }
 
-// runPod runs the n-th pod from start to end. Every fourth pod crashes.
-func (s *service) runPod(n int) {
+// runPod runs the n-th pod from start to end.
+func (s *service) runPod(n int, crashes bool) {
 	t, ctx, name := s.t, s.t.Context(), fmt.Sprint("pod-", n)
 	g, addr := s.newNode(name, nil)
 	stop := g.Start(ctx)
@@ -123,7 +123,7 @@ func (s *service) runPod(n int) {
 	_, err := calls.For(g).Call(ctx, server.GetNodeID(), "hello", nil)
 	must(t, err)
 	time.Sleep(time.Second)
-	if n%4 == 0 {
+	if crashes {
 		s.net.Crash(addr)
 		_ = stop() // reports the crash
 	} else {
@@ -157,13 +157,13 @@ func (s *service) heapWithoutStores() int {
 // A footprint holds sizes in bytes.
 type footprint struct{ heap, join, stored int }
 
-// measureChurn returns the footprint of a service after the given number of pods and the given idle time. The heap is what
-// stopping the permanent nodes frees, which leaves out the memory of the runtime, the network and the Stores.
-func measureChurn(t *testing.T, pods int, idle time.Duration) (f footprint) {
+// measureChurn returns the footprint of a service after the given number of pods, of which one in crashEvery crashes, and the given
+// idle time. The heap is what stopping the permanent nodes frees, which leaves out the memory of the runtime, the network and the Stores.
+func measureChurn(t *testing.T, pods, crashEvery int, idle time.Duration) (f footprint) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startService(t)
 		for n := range pods {
-			s.runPod(n)
+			s.runPod(n, n%crashEvery == 0)
 		}
 		time.Sleep(idle)
 		f.stored = sizeOf(t, &s.stores[0])
@@ -180,7 +180,9 @@ func measureChurn(t *testing.T, pods int, idle time.Duration) (f footprint) {
 	return f
 }
 
+// TestChurnLeavesNothingBehind allows only for the list of absences (rule G15), to which each crash adds two, up to 512.
 func TestChurnLeavesNothingBehind(t *testing.T) {
+	const crashesToFillList = 256
 	pods := 40
 	switch {
 	case os.Getenv("GRAPEVINE_FULL") != "":
@@ -192,14 +194,19 @@ func TestChurnLeavesNothingBehind(t *testing.T) {
 	// that adds two minutes to the 30 days.
 	twoPasses := 125 * churnTimers.Ping
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // each new thread would add to the heap
-	measureChurn(t, 1, 0)                           // fills the caches that the process keeps for good
-	start := measureChurn(t, 0, twoPasses)
-	end := measureChurn(t, pods, 30*churnTimers.TombstoneTTL+twoPasses)
-	t.Logf("at the start: %+v; after %d pods: %+v", start, pods, end)
-	if end.heap > start.heap+start.heap/10 || end.join > start.join+start.join/10 {
-		t.Errorf("want the heap and the bytes of a join within 10%% of the start")
+	measureChurn(t, 1, 1, 0)                        // fills the caches that the process keeps for good
+	idle := 30*churnTimers.TombstoneTTL + twoPasses
+	start := measureChurn(t, 0, 1, twoPasses)
+	base := start
+	if pods/4 > crashesToFillList {
+		base = measureChurn(t, crashesToFillList, 1, idle)
 	}
-	if end.stored > 2*start.stored { // a Store grows to twice its data between compactions
-		t.Errorf("want at most twice as many stored bytes as at the start")
+	end := measureChurn(t, pods, 4, idle)
+	t.Logf("at the start: %+v; base: %+v; after %d pods: %+v", start, base, pods, end)
+	if end.heap > base.heap+start.heap/10 || end.join > base.join+start.join/10 {
+		t.Errorf("want the heap and the bytes of a join to exceed the base by at most 10%% of the start")
+	}
+	if end.stored > 2*base.stored { // a Store grows to twice its data between compactions
+		t.Errorf("want at most twice as many stored bytes as in the base")
 	}
 }
