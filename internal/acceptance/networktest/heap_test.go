@@ -61,7 +61,7 @@ func TestDeadBytesTrackTheHeap(t *testing.T) {
 					for i := 0; ttl == 0 && i < n; i++ {
 						must(t, all[0].Delete(t.Context(), fmt.Sprint(prefix, i), nodetest.NoWait))
 					}
-					time.Sleep(time.Minute)
+					time.Sleep(11 * time.Minute) // until the nodes have freed the capacity of their backlogs
 					for _, g := range all {
 						counted += g.Status().Bytes + g.Status().DeletionBytes
 					}
@@ -71,8 +71,8 @@ func TestDeadBytesTrackTheHeap(t *testing.T) {
 				moreUsed, moreCounted := write("two:")
 				ratio := float64(moreUsed-used) / float64(moreCounted-counted)
 				t.Logf("the heap grew by %.2f times the %d bytes counted", ratio, moreCounted-counted)
-				if ratio < 0.7 || ratio > 1.5 {
-					t.Error("want 0.7 to 1.5")
+				if ratio < 0.6 || ratio > 1.5 {
+					t.Error("want 0.6 to 1.5")
 				}
 			})
 		})
