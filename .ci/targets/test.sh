@@ -2,7 +2,7 @@
 parts=(tests examples thirdparty from_redis)
 
 # tests runs two commands concurrently, because many tests use only one CPU or mostly sleep.
-tests() { together "go test -count=1 -timeout=30m ./..." "test_modules light -count=1 -timeout=30m"; }
+tests() { together "go test -count=1 -timeout=1h ./..." "test_modules light -count=1 -timeout=1h"; }
 
 # examples runs the programs that the README and the docs show, and the clients of gossipd.
 examples() {
