@@ -83,7 +83,7 @@ func newApp(h *gossiptest.Host, db *gossiptest.Database, t *transcript) *app {
 	a, r := &app{host: h, database: db, transcript: t}, h.Rand()
 	ctx, cancel := context.WithTimeout(h.Sim().Context(), 6*time.Second+time.Duration(h.Index()))
 	defer cancel()
-	if _, err := grapevine.Start(ctx, a.config(r)); errors.Is(err, gossip.ErrConfig) {
+	if _, err := grapevine.Start(ctx, a.config(r)); errors.Is(err, gossip.ErrConfig) || a.database != nil && errors.Is(err, gossip.ErrOtherStore) {
 		h.Sim().Fatal(err)
 	} else if err != nil { // a store is failing, or the seeds are down
 		a.cleanUp()
@@ -142,6 +142,7 @@ func (a *app) config(r *rand.Rand) grapevine.Config {
 	}
 	if a.database != nil {
 		cfg.Dir, cfg.Store, cfg.SharedStore = "", a.database.Connect(h, nil), true
+		cfg.Keys = nil // nodes that share a store must agree on their keys
 	}
 	cfg.Configure = func(c *gossip.Config) {
 		c.MaxPeers, c.MaxDialOnlyPeers, c.Parents = maybe(r, 2), maybe(r, 1), maybe(r, 2)
