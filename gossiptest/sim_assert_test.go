@@ -159,7 +159,31 @@ func TestConvergedWaitsForRestartedHost(t *testing.T) {
 	}
 }
 
-// TestConvergedReportsDivergence checks that a host that is down or starting does not hide a difference between the others.
+// TestConvergedWaitsForPendingRestart crashes a host with a fault that Quiet does not wait for.
+func TestConvergedWaitsForPendingRestart(t *testing.T) {
+	for name, crash := range map[string]func(*Sim, *Cluster[numberedApp]){
+		"the fault ends at this instant": func(s *Sim, _ *Cluster[numberedApp]) {
+			s.Faults(crashOf(1, s.Now()))
+			time.Sleep(time.Second)
+		},
+		"the fault interrupts Add": func(s *Sim, c *Cluster[numberedApp]) {
+			s.At(s.Now(), func() { c.Add() })
+			s.At(s.Now()+time.Second/2, func() { s.Faults(crashOf(2, s.Now())) })
+			s.RunFor(0)
+		},
+	} {
+		text := failing(t, func(s *Sim) {
+			c := NewCluster(s, 2, newNumberedSlowly)
+			crash(s, c)
+			c.Converged(5*time.Second, func(a numberedApp) int { return a.Host.Run() })
+		})
+		if !strings.Contains(text, "diff for n") {
+			t.Errorf("%s: the report shows no difference:\n%s", name, text)
+		}
+	}
+}
+
+// TestConvergedReportsDivergence checks that neither the replay nor shrinking mistakes a restart for the difference between the hosts.
 func TestConvergedReportsDivergence(t *testing.T) {
 	t.Run("time", func(t *testing.T) {
 		text := failing(t, func(s *Sim) {
