@@ -3,8 +3,10 @@ package tlstest_test
 import (
 	"encoding/base64"
 	"errors"
+	"go/version"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -95,6 +97,9 @@ func TestRefusalExplainsALookalike(t *testing.T) {
 
 // TestKeysUnderATLSPolicy runs itself in a child process, because package tls reads the policy when the program starts.
 func TestKeysUnderATLSPolicy(t *testing.T) {
+	if v := runtime.Version(); version.IsValid(v) && version.Compare(v, "go1.27.5") < 0 {
+		t.Skip("the setting tlsauth first appeared in Go 1.27.5")
+	}
 	if strings.HasPrefix(os.Getenv("GODEBUG"), "tlsauth=") {
 		err := startWithKeys(t, []byte(keyText))
 		if !errors.Is(err, gossip.ErrConfig) {
