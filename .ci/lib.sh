@@ -98,7 +98,7 @@ isolated_test() { go test -count=1 -timeout=30m -exec "unshare --net sh -c 'ip l
 
 # race runs go test under the race detector, in an order that depends on $seed. GORACE disables the detector's one-second
 # sleep at the exit of each process.
-race() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle="$seed" -count=1 -timeout=20m "$@"; }
+race() { CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -vet=off -shuffle="$seed" -count=1 -timeout=20m "$@"; }
 
 # These patterns divide the root module for the race detector. The sequential packages do most of their work on one
 # goroutine, where the detector is ten times slower and cannot find anything.

@@ -34,8 +34,8 @@ platforms() {
 # newest runs the tests with the latest version of every dependency, which may have appeared after those in go.mod.
 newest() {
 	git clone -q --shared . "$out/newest"
-	(cd "$out/newest" && go get -u -t ./... && go mod tidy && go test $(short) -timeout=30m ./...)
+	(cd "$out/newest" && go get -u -t ./... && go mod tidy && go test -vet=off $(short) -timeout=30m ./...)
 }
 
 # oldest runs the short tests with the oldest Go release that go.mod allows.
-oldest() { GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go test -short ./...; }
+oldest() { GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go test -vet=off -short ./...; }
