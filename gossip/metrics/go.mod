@@ -4,7 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270110081519-1a50f30b39c4
+	github.com/grapevine-go/grapevine v0.0.0-20270110092719-5e96854a485f
 	github.com/prometheus/client_golang v1.25.0
 )
 
