@@ -24,7 +24,7 @@ import (
 func (c *Cluster[A]) Add() int {
 	i := c.grow(false)
 	c.start(i)
-	for c.willStart(i) {
+	for !c.Up(i) && c.isMeantToRun(i) {
 		c.sim.world.Watch(checkInterval)
 	}
 	return i
@@ -46,9 +46,10 @@ func (c *Cluster[A]) grow(stopped bool) int {
 	return i
 }
 
-// willStart reports whether the i'th host is not up, but is starting or will be restarted when a fault ends.
-func (c *Cluster[A]) willStart(i int) bool {
-	if r := c.machine(i).Run(); c.Up(i) || r != nil && isDone(r.Done()) {
+// isMeantToRun reports whether the i'th host is up, is starting, or will be restarted when a fault ends. That holds unless the test
+// has taken the host down, or its application has ended by itself.
+func (c *Cluster[A]) isMeantToRun(i int) bool {
+	if r := c.machine(i).Run(); r != nil && isDone(r.Done()) {
 		return false
 	}
 	c.sim.mu.Lock()

@@ -3,7 +3,6 @@ package gossiptest
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
@@ -12,10 +11,9 @@ import (
 // An aimer holds the faults that begin during an operation of the test instead of at a fixed time; see fault.Aim. It
 // stays empty in a replay, whose schedule already contains those faults with their times. Sim.mu guards it.
 type aimer struct {
-	waiting []waitingAim  // ordered by From
-	current *shot         // the shot whose operation has just begun and has not blocked yet, or nil
-	quiets  int           // number of times that Quiet has discarded the aims
-	end     time.Duration // when the last fault that strike or extendChaos has scheduled ends
+	waiting []waitingAim // ordered by From
+	current *shot        // the shot whose operation has just begun and has not blocked yet, or nil
+	quiets  int          // number of times that Quiet has discarded the aims
 }
 
 // A waitingAim is an aim, with the call of Chaos that has drawn it.
@@ -106,27 +104,9 @@ func (s *Sim) strike(t *shot) {
 	}
 	if ok = ok && t.quiets == s.aims.quiets; ok {
 		s.schedule = append(s.schedule, f)
-		s.aims.end = max(s.aims.end, f.End())
 	}
 	s.mu.Unlock()
 	if ok {
 		s.world.Schedule(f, faultHandler{s})
-	}
-}
-
-// endChaos advances virtual time until all faults that strike and extendChaos have scheduled have ended, including those that
-// they schedule meanwhile. It then discards the faults that are still waiting for an operation or a host.
-func (s *Sim) endChaos() {
-	for {
-		s.mu.Lock()
-		left := s.aims.end - s.Now()
-		if left <= 0 {
-			s.aims.waiting, s.periods = nil, nil
-			s.aims.quiets++
-			s.mu.Unlock()
-			return
-		}
-		s.mu.Unlock()
-		s.RunFor(left)
 	}
 }

@@ -183,6 +183,107 @@ func TestConvergedWaitsForPendingRestart(t *testing.T) {
 	}
 }
 
+// TestConvergedWaitsForLateFaults restarts a host with a fault that has not begun, or is not even scheduled, when Converged is called.
+// Until 6s, a partition keeps Converged from comparing the hosts, or else their views differ.
+func TestConvergedWaitsForLateFaults(t *testing.T) {
+	crashAt := func(at time.Duration) func(*Sim) {
+		return func(s *Sim) {
+			s.At(5*time.Second, func() { s.Faults(fault.Fault{Kind: fault.Crash, At: at, For: time.Minute, Nodes: []int{1}}) })
+		}
+	}
+	for name, schedule := range map[string]func(*Sim){
+		"at the instant of the call": func(s *Sim) {
+			s.RunFor(10 * time.Second)
+			s.Faults(fault.Fault{Kind: fault.Restart, At: s.Now(), Nodes: []int{1}})
+		},
+		"at the end of the last fault": func(s *Sim) {
+			s.At(6*time.Second, func() { s.Faults(fault.Fault{Kind: fault.Restart, At: s.Now(), Nodes: []int{1}}) })
+		},
+		"during the call":       crashAt(5 * time.Second),
+		"after the hosts agree": crashAt(20 * time.Second),
+	} {
+		for _, isPartitioned := range []bool{true, false} {
+			t.Run(fmt.Sprintf("%s/partition=%t", name, isPartitioned), func(t *testing.T) {
+				attempts(t, 1, func(s *Sim) {
+					c := NewCluster(s, 3, newNumberedSlowly)
+					first := c.Host(1)
+					if isPartitioned {
+						s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: 6*time.Second - s.Now(), Nodes: []int{0}})
+					}
+					schedule(s)
+					c.Converged(10*time.Second, func(a numberedApp) bool { return a.Index() == 0 && s.Now() < 6*time.Second })
+					if !c.Up(1) || c.Host(1) == first {
+						s.Errorf("Converged returned before n1 had restarted")
+					}
+				})
+			})
+		}
+	}
+}
+
+// TestQuietWaitsForLateFaults schedules a fault while Quiet waits for another one.
+func TestQuietWaitsForLateFaults(t *testing.T) {
+	attempts(t, 1, func(s *Sim) {
+		NewCluster(s, 2, func(h *Host) numberedApp { return numberedApp{h} })
+		s.Faults(crashOf(0, 0))
+		s.At(time.Second/2, func() { s.Faults(crashOf(1, time.Minute)) })
+		s.Quiet()
+		if want := time.Minute + time.Second; s.Now() != want {
+			s.Errorf("Quiet returned at %v, want %v", s.Now(), want)
+		}
+	})
+}
+
+// TestConvergedSeesChangeDuringView restarts or adds a host while the view of the first one is read.
+func TestConvergedSeesChangeDuringView(t *testing.T) {
+	for name, change := range map[string]func(*Cluster[numberedApp]){
+		"restart": func(c *Cluster[numberedApp]) { c.Crash(1); c.Start(1) },
+		"add":     func(c *Cluster[numberedApp]) { c.Add() },
+	} {
+		text := failing(t, func(s *Sim) {
+			c := NewCluster(s, 2, newNumberedSlowly)
+			s.At(s.Now()+5*time.Millisecond, func() { change(c) })
+			c.Converged(5*time.Second, func(a numberedApp) bool {
+				s.RunFor(10 * time.Millisecond)
+				return a.Index() == 2 || a.Host.Run() != c.Host(0).Run()
+			})
+		})
+		if !strings.Contains(text, "diff for n") {
+			t.Errorf("%s: the report shows no difference:\n%s", name, text)
+		}
+	}
+}
+
+// TestConvergedForSpansRestart restarts a host during the period, which ends only if the host returns with another view.
+func TestConvergedForSpansRestart(t *testing.T) {
+	body := func(view func(numberedApp) int) func(*Sim) {
+		return func(s *Sim) {
+			c := NewCluster(s, 3, newNumberedSlowly)
+			s.At(20*time.Second, func() { c.Crash(1); c.Start(1) })
+			c.ConvergedFor(time.Minute, 10*time.Second, view)
+		}
+	}
+	attempts(t, 1, body(func(numberedApp) int { return 1 }))
+	if text := failing(t, body(func(a numberedApp) int { return a.Host.Run() })); !strings.Contains(text, "diff for n1") {
+		t.Errorf("the report shows no difference:\n%s", text)
+	}
+}
+
+// TestConvergedReportsDifferenceBesideStart checks that a host that is still starting does not hide a difference between the others.
+func TestConvergedReportsDifferenceBesideStart(t *testing.T) {
+	text := failing(t, func(s *Sim) {
+		c := NewCluster(s, 3, newNumberedSlowly)
+		s.At(s.Now(), func() { c.Add() })
+		s.RunFor(0)
+		c.Converged(time.Second/2, func(a numberedApp) bool { return a.Index() == 1 })
+	})
+	for _, want := range []string{"diff for n1", "n3 is still starting"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the report lacks %q:\n%s", want, text)
+		}
+	}
+}
+
 // TestConvergedReportsDivergence checks that neither the replay nor shrinking mistakes a restart for the difference between the hosts.
 func TestConvergedReportsDivergence(t *testing.T) {
 	t.Run("time", func(t *testing.T) {

@@ -136,7 +136,6 @@ func (s *Sim) extendChaos(cluster, host int) {
 		}
 	}
 	s.schedule = append(s.schedule, faults...)
-	s.aims.end = max(s.aims.end, faults.End())
 	s.mu.Unlock()
 	for _, f := range faults {
 		s.world.Schedule(f, faultHandler{s})
