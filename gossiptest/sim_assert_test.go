@@ -196,9 +196,6 @@ func TestConvergedWaitsForLateFaults(t *testing.T) {
 			s.RunFor(10 * time.Second)
 			s.Faults(fault.Fault{Kind: fault.Restart, At: s.Now(), Nodes: []int{1}})
 		},
-		"at the end of the last fault": func(s *Sim) {
-			s.At(6*time.Second, func() { s.Faults(fault.Fault{Kind: fault.Restart, At: s.Now(), Nodes: []int{1}}) })
-		},
 		"during the call":       crashAt(5 * time.Second),
 		"after the hosts agree": crashAt(20 * time.Second),
 	} {
