@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -218,6 +219,61 @@ func TestConvergedWaitsForLateFaults(t *testing.T) {
 	}
 }
 
+// TestConvergedCountsFromLateFault schedules a fault from 1s to 2s while the hosts are compared. The limit and the period begin at 2s.
+func TestConvergedCountsFromLateFault(t *testing.T) {
+	for _, c := range []struct{ lasting, differFrom, differUntil, wantFailure time.Duration }{
+		{0, 0, 13 * time.Second, 12 * time.Second},
+		{time.Minute, 50 * time.Second, 55 * time.Second, 50 * time.Second},
+	} {
+		var returns []time.Duration // the first is that of the run with all its faults
+		failing(t, func(s *Sim) {
+			hosts := NewCluster(s, 3, func(h *Host) numberedApp { return numberedApp{h} })
+			s.At(time.Second, func() { s.Faults(crashOf(1, s.Now())) })
+			hosts.ConvergedFor(c.lasting, 10*time.Second, func(a numberedApp) bool {
+				return a.Index() == 0 && c.differFrom <= s.Now() && s.Now() < c.differUntil
+			})
+			returns = append(returns, s.Now())
+		})
+		if returns[0] != c.wantFailure {
+			t.Errorf("with a period of %v, ConvergedFor failed at %v, want %v", c.lasting, returns[0], c.wantFailure)
+		}
+	}
+}
+
+// TestNothingStartsAfterConverged mixes the test's own steps with faults, some of which are scheduled while Converged waits. Whatever
+// their order, the cluster must converge, and no host may go up or down afterward.
+func TestNothingStartsAfterConverged(t *testing.T) {
+	const tick, ticks = 250 * time.Millisecond, 16
+	kinds := []fault.Kind{fault.Crash, fault.Wipe, fault.Silence, fault.Pause}
+	RunSeeds(t, 50, func(s *Sim) {
+		s.AllowNoEffect()
+		c := NewCluster(s, 4, newNumberedSlowly)
+		r, begin := s.Rand(), s.Now()
+		for range 14 {
+			i, kind := 1+r.IntN(3), kinds[r.IntN(len(kinds))]
+			delay, length := time.Duration(r.IntN(2)*r.IntN(40))*tick, time.Duration(1+r.IntN(20))*tick
+			strike := func() { s.Faults(fault.Fault{Kind: kind, At: s.Now() + delay, For: length, Nodes: []int{i}}) }
+			steps := []func(){func() { c.Crash(i) }, func() { c.Start(i) }, func() { c.Add() }, strike, strike}
+			s.At(begin+time.Duration(r.IntN(ticks))*tick, steps[r.IntN(len(steps))])
+		}
+		// The views differ until the last step, so that Converged is waiting during all of them.
+		c.Converged((ticks+8)*tick, func(a numberedApp) bool { return a.Index() == 0 && s.Now() < begin+ticks*tick })
+		running := func() (hosts []*Host) {
+			for i := range c.Len() {
+				if c.Up(i) {
+					hosts = append(hosts, c.Host(i))
+				}
+			}
+			return hosts
+		}
+		before := running()
+		s.RunFor(time.Minute)
+		if after := running(); !slices.Equal(before, after) {
+			s.Errorf("the running hosts were %v when Converged returned, and are now %v", before, after)
+		}
+	})
+}
+
 // TestQuietWaitsForLateFaults schedules a fault while Quiet waits for another one.
 func TestQuietWaitsForLateFaults(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
@@ -251,30 +307,62 @@ func TestConvergedSeesChangeDuringView(t *testing.T) {
 	}
 }
 
-// TestConvergedForSpansRestart restarts a host during the period, which ends only if the host returns with another view.
-func TestConvergedForSpansRestart(t *testing.T) {
-	body := func(view func(numberedApp) int) func(*Sim) {
-		return func(s *Sim) {
-			c := NewCluster(s, 3, newNumberedSlowly)
-			s.At(20*time.Second, func() { c.Crash(1); c.Start(1) })
-			c.ConvergedFor(time.Minute, 10*time.Second, view)
+// TestConvergedForSpansStart restarts or adds a host at 20s, during the period from 0 to 1m, with a limit of 10s.
+func TestConvergedForSpansStart(t *testing.T) {
+	for name, change := range map[string]func(*Cluster[lateApp]){
+		"restart": func(c *Cluster[lateApp]) { c.Crash(1); c.Start(1) },
+		"add":     func(c *Cluster[lateApp]) { c.Add() },
+	} {
+		for _, c := range []struct {
+			start   time.Duration
+			differs bool
+			want    string // in the report; empty if the hosts converge
+		}{
+			{time.Second, false, ""},
+			{time.Second, true, "at 21s: not converged for 1m0s within 21s: 2 different states"},
+			{45 * time.Second, false, ""},
+			{45 * time.Second, true, "at 1m5s: not converged for 1m0s within 1m5s: 2 different states"},
+			{55 * time.Second, false, "has not finished starting"},
+		} {
+			t.Run(fmt.Sprintf("%s/%v/differs=%t", name, c.start, c.differs), func(t *testing.T) {
+				body := func(s *Sim) {
+					hosts := NewCluster(s, 3, func(*Host) lateApp {
+						if s.Now() == 0 {
+							return false
+						}
+						time.Sleep(c.start)
+						return true
+					})
+					s.At(20*time.Second, func() { change(hosts) })
+					hosts.ConvergedFor(time.Minute, 10*time.Second, func(isLate lateApp) bool { return bool(isLate) && c.differs })
+				}
+				if c.want == "" {
+					attempts(t, 1, body)
+				} else if text := failing(t, body); !strings.Contains(text, c.want) {
+					t.Errorf("the report lacks %q:\n%s", c.want, text)
+				}
+			})
 		}
 	}
-	attempts(t, 1, body(func(numberedApp) int { return 1 }))
-	if text := failing(t, body(func(a numberedApp) int { return a.Host.Run() })); !strings.Contains(text, "diff for n1") {
-		t.Errorf("the report shows no difference:\n%s", text)
-	}
+}
+
+// A lateApp is true if it has been started after the beginning of the run.
+type lateApp bool
+
+func (lateApp) Run(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
 }
 
 // TestConvergedReportsDifferenceBesideStart checks that a host that is still starting does not hide a difference between the others.
 func TestConvergedReportsDifferenceBesideStart(t *testing.T) {
 	text := failing(t, func(s *Sim) {
-		c := NewCluster(s, 3, newNumberedSlowly)
-		s.At(s.Now(), func() { c.Add() })
+		c := NewCluster(s, 4, newNumberedSlowly)
+		s.At(s.Now(), func() { c.Crash(0); c.Start(0) })
 		s.RunFor(0)
-		c.Converged(time.Second/2, func(a numberedApp) bool { return a.Index() == 1 })
+		c.Converged(time.Second/2, func(a numberedApp) bool { return a.Index() == 2 })
 	})
-	for _, want := range []string{"diff for n1", "n3 is still starting"} {
+	for _, want := range []string{"diff for n2", "n0 is still starting"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the report lacks %q:\n%s", want, text)
 		}
@@ -293,6 +381,18 @@ func TestConvergedReportsDivergence(t *testing.T) {
 		})
 		if want := "last agreed at 39."; !strings.Contains(text, want) {
 			t.Errorf("the report lacks %q:\n%s", want, text)
+		}
+	})
+	t.Run("shrinking, with all hosts down", func(t *testing.T) {
+		text := failing(t, func(s *Sim) {
+			c := NewCluster(s, 2, newNumberedSlowly)
+			first := c.Host(0).Run()
+			s.Faults(fault.Fault{Kind: fault.Crash, At: s.Now(), For: time.Second, Nodes: []int{0, 1}},
+				fault.Fault{Kind: fault.Partition, At: s.Now(), For: 20 * time.Second, Nodes: []int{0}})
+			c.Converged(time.Second/2, func(a numberedApp) int { return a.Index() * (a.Host.Run() - first) })
+		})
+		if !strings.Contains(text, "diff for n") || strings.Contains(text, errNoHosts.Error()) {
+			t.Errorf("the report is not about the difference alone:\n%s", text)
 		}
 	})
 	t.Run("shrinking", func(t *testing.T) {
