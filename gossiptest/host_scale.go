@@ -19,8 +19,8 @@ import (
 // fault crashes the host before that, Add waits for its restart. It returns early if the test itself takes the host down.
 // To start several hosts concurrently, give each call its own [Sim.At].
 //
-// The faults of [Sim.Chaos] cover the host, even if Chaos was called earlier, unless [Sim.Quiet] or [Cluster.Converged] has returned
-// since. Faults name the host by its [Host.Index], which differs from the result if there are several clusters.
+// The faults of [Sim.Chaos] cover the host, even if Chaos was called earlier, unless [Sim.Quiet] or [Cluster.Converged] has since
+// seen all faults end. Faults name the host by its [Host.Index], which differs from the result if there are several clusters.
 func (c *Cluster[A]) Add() int {
 	i := c.grow(false)
 	c.start(i)
@@ -47,7 +47,7 @@ func (c *Cluster[A]) grow(stopped bool) int {
 }
 
 // isMeantToRun reports whether the i'th host is up, is starting, or will be restarted when a fault ends. That holds unless the test
-// has taken the host down, or its application has ended by itself.
+// has taken the host down, or its application has exited.
 func (c *Cluster[A]) isMeantToRun(i int) bool {
 	if r := c.machine(i).Run(); r != nil && isDone(r.Done()) {
 		return false
