@@ -4,7 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270110111844-829d378a8e43
+	github.com/grapevine-go/grapevine v0.0.0-20270110112353-439cdd6fde1d
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270109205320-7fa234e643b4
 	github.com/miekg/dns v1.1.76
 	github.com/prometheus/client_golang v1.25.0

@@ -5,7 +5,7 @@ go 1.27.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/eclipse/paho.mqtt.golang v1.5.2
-	github.com/grapevine-go/grapevine v0.0.0-20270110111844-829d378a8e43
+	github.com/grapevine-go/grapevine v0.0.0-20270110112353-439cdd6fde1d
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/jonboulle/clockwork v0.5.0
 	github.com/redis/go-redis/v9 v9.24.1

@@ -4,7 +4,7 @@ go 1.27.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270110111844-829d378a8e43
+	github.com/grapevine-go/grapevine v0.0.0-20270110112353-439cdd6fde1d
 	github.com/quic-go/quic-go v0.67.0
 )
 

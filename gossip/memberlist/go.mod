@@ -5,7 +5,7 @@ go 1.27.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/armon/go-metrics v0.4.1
-	github.com/grapevine-go/grapevine v0.0.0-20270110111844-829d378a8e43
+	github.com/grapevine-go/grapevine v0.0.0-20270110112353-439cdd6fde1d
 	github.com/hashicorp/go-metrics v0.7.0
 	github.com/hashicorp/memberlist v0.7.0
 	google.golang.org/protobuf v1.36.12
